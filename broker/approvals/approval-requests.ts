@@ -111,7 +111,6 @@ export class ApprovalRequests {
   #open(requestKey: string, terms: ApprovalTerms, approvalRequirement: ApprovalRequirement): Promise<string> {
     const { quota, validity } = this.#options;
     const now = validity.now();
-    this.#options.others?.requireReadable(terms);
     quota.demand(terms, now, this.#options.policy().ownership.tenants);
     // Hold a quota slot while the audit entry is being written. The open approval then takes a slot of its own.
     quota.enter(terms);

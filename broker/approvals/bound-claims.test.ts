@@ -1,7 +1,7 @@
 // @module-tag heavy
 
 import { hash } from 'node:crypto';
-import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
+import { afterEach, beforeEach, describe, expect, it } from 'vitest';
 import type { Quorum } from '../../policy/quorum.ts';
 import { startApprovalCluster } from '../../test/fakes/approvals/approval-cluster.ts';
 import {
@@ -149,17 +149,6 @@ describe('approvals bound to token claims with `bind`', () => {
     expect(rows.hasBoundOrManifest()).toBe(true);
   });
 
-  it('refuses to open a claim-bound request while another broker runs a version too old to parse it', async () => {
-    await using cluster = await startApprovalCluster();
-    const [a] = cluster.brokers;
-    const peer = { ...a.member.cluster.peers()[0]!, isLive: true };
-    const peers = vi.spyOn(a.member.cluster, 'peers').mockReturnValue([{ ...peer, reports: { status: {} } }]);
-    expect((await failureOf(a.service.take(run(BOUND, token())))).message).toContain('too old');
-    await a.ask(run(GRANT, token()));
-    peers.mockReturnValue([{ ...peer, reports: { status: {}, 'approval-format': 2 } }]);
-    await a.ask(run(BOUND, token()));
-  });
-
   it('binds the approval to the claim of the issuer named in ISSUER:CLAIM if the requester presents JWTs from two issuers', async () => {
     const id = await fixture.ask(run({ bind: ['b:sha'] }, token(), token({ sha: 'def' }, 'b')));
     const { act, claims } = await fixture.seen(id);
@@ -287,7 +276,7 @@ describe('withdrawal', () => {
     expect((await fixture.service.withdraw(id, operator, true)).state).toBe('withdrawn');
   });
 
-  it('a withdrawn approval request has the same `reason` value as in earlier releases, although the error message differs', async () => {
+  it('a withdrawn approval request keeps its `reason` value, although the error message differs', async () => {
     const id = await fixture.ask();
     expect((await fixture.service.withdraw(id, { spiffeId: approvalRequirement().requester })).reason).toBe(
       'by who asked',

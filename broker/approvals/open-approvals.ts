@@ -65,8 +65,6 @@ export interface ApprovalPeers {
   lagMs(act: Pick<ApprovalRequest, 'origin' | 'notBefore'>): number;
   /** Returns how far the local clock is ahead of the slowest member's, and behind the fastest running member's. */
   clockSpread(): { readonly aheadMs: number; readonly behindMs: number; readonly hasLivePeer: boolean };
-  /** @throws Failure BUSY if a running peer could not parse a request with these terms */
-  requireReadable(terms: Pick<ApprovalRequest, 'bound' | 'content'>): void;
   /** Opens the approval unless an identical request has one, and returns the id of either. @throws Failure */
   publish(
     row: NewApproval,

@@ -84,7 +84,7 @@ export class RunActors {
     return actors.map((actor) => loggedRecord(RUN_ACTORS[actor.claim], actor));
   }
 
-  /** Records who opened the stored approvals, because a 0.3.0 broker does not. @throws Failure; the next call resumes */
+  /** Records who opened the stored approvals that have no such record. @throws Failure; the next call resumes */
   async recordOpeners(): Promise<void> {
     const approvals = new ApprovalRows(this.#options.state);
     for (;;) {

@@ -274,7 +274,6 @@ describe('help', async () => {
       'cluster found',
       'cluster add',
       'cluster remove',
-      'cluster switch-over',
       'cluster final-log',
       'cluster go-on',
       'cluster rewrite-journal',

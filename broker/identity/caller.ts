@@ -7,7 +7,7 @@ interface Connection {
   readonly peer: string;
   /** DER of the client certificate. Absent for simulated callers, as in `policy explain`. */
   readonly certificate?: Uint8Array | undefined;
-  /** Self-reported, such as `lastmile-client/0.1.0`. Shown to operators and never used in decisions. */
+  /** Self-reported, such as `lastmile-client/1.2.3`. Shown to operators and never used in decisions. */
   client?: string;
   /** Set permanently when a reloaded trust bundle no longer validates the client certificate. */
   isDistrusted?: true;

@@ -3,12 +3,7 @@ import { afterEach, beforeEach, describe, expect, it } from 'vitest';
 import { appraised } from '../../test/fakes/identity/attested.ts';
 import { AttestingFixture, type Party } from '../../test/fakes/identity/attesting-fixture.ts';
 import { API, callerOf, callFor, OTHER, policyOf } from '../../test/fakes/key-use/key-use-fixture.ts';
-import {
-  ALICE,
-  callAdmin,
-  OPERATORS_POLICY,
-  operatorServicesOf,
-} from '../../test/fakes/key-use/operator-services.ts';
+import { ALICE, OPERATORS_POLICY } from '../../test/fakes/key-use/operator-services.ts';
 import { createTestPki } from '../../test/fakes/pki.ts';
 import { CallerValidator } from './caller-validator.ts';
 import { credentialKeyOf } from './credential-key.ts';
@@ -153,16 +148,6 @@ it.each([
   expect(broker.freezes.list()).toEqual([]);
 });
 
-it('stores no cut-off beside a member that would ignore it', async () => {
-  const services = operatorServicesOf(broker, { membersWithoutCutOffs: () => ['old'] });
-  const request = { kind: 'cut-off', subject: `${API}@${TIME}`, reason: 'INC-1' };
-  await expect(callAdmin(services, 'Freeze', request)).rejects.toMatchObject({ reason: 'CONFLICT' });
-  expect(await callAdmin(services, 'ListFreezes', {})).toMatchObject({
-    freezes: [],
-    membersWithoutCutOffs: ['old'],
-  });
-});
-
 it('keeps a freeze that was repeated after the one that the caller read', async () => {
   await change('Freeze', API, { kind: 'workload' });
   expect(await change('Unfreeze', API, { kind: 'workload', since: TIME })).toBe('REQUEST_INVALID');
@@ -180,15 +165,4 @@ it('tells a frozen key about the cut-off, once its workload is unfrozen', async 
   expect(await cause()).toBe('frozen');
   await change('Unfreeze', API, { kind: 'workload' });
   expect(await cause()).toBe('cut-off');
-});
-
-it('blames an outage, not the members, if it cannot tell whether they enforce cut-offs', async () => {
-  const services = operatorServicesOf(broker, {
-    membersWithoutCutOffs: () => ['b'],
-    clusterObstacle: () => ({ cause: 'database-unreachable', message: 'no database' }),
-  });
-  const request = { kind: 'cut-off', subject: `${API}@${TIME}`, reason: 'INC-1' };
-  await expect(callAdmin(services, 'Freeze', request)).rejects.toMatchObject({
-    metadata: { cause: 'database-unreachable' },
-  });
 });

@@ -100,7 +100,7 @@ export class EncryptionCounter {
   async #reserveLocally(id: string, name: string, version: number): Promise<void> {
     if (this.#pending === undefined) return;
     if (this.#left.has(id)) return;
-    // The replica may be stale, and members before release 0.6.0 leave no room, so stay far from the limit.
+    // The replica may be stale, so stay far from the limit.
     if ((await this.reserved(name, version)) >= WARN_ENCRYPTIONS) return;
     const isStored = await this.#pending.add({ name, version, count: FIRST_BLOCK }, MAX_PENDING);
     if (isStored) this.#left.set(id, (this.#left.get(id) ?? 0) + FIRST_BLOCK);

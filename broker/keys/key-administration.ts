@@ -9,7 +9,6 @@ import {
 import { needsKeyPerToken, specFor } from '../../hsm-adapters/algorithms.ts';
 import { profileOf } from '../../hsm-adapters/profiles/token-profile.ts';
 import { excessUsages, usagesToRecord } from '../../hsm-adapters/usages.ts';
-import { isPoolKeyName } from '../../policy/names/pool-key-name.ts';
 import type { Alarm } from '../common/alarms/alarm.ts';
 import { remedyMetadata } from '../common/alarms/remedy-text.ts';
 import { lastmileLine } from '../common/command-hint.ts';
@@ -324,7 +323,6 @@ export class KeyAdministration {
       if (shared === undefined) return work();
       // Catch up first, to avoid generating an object that the catalog already has or cannot record.
       await shared.catchUp();
-      if (newKey !== undefined && isPoolKeyName(newKey)) shared.requireKeyPools();
       if (newKey === this.#place.logKey && this.#place.isLogKeyLost?.()) await shared.requireLost(newKey);
       return work();
     });

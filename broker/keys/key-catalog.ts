@@ -7,12 +7,10 @@ import { canonicalize } from '../audit/entry/canonical.ts';
 import type { EntryValue } from '../audit/entry/entry.ts';
 import { Failure } from '../common/errors/failure.ts';
 import { jwkOfPublicKey } from '../proto/jwk.ts';
-import { requireCapability } from '../state/capabilities/members.ts';
 import type { Cluster } from '../state/cluster/cluster.ts';
 import { RestrictionWrites } from '../state/restriction-writes.ts';
 import {
   isRetired,
-  isRolledBack,
   KeyRows,
   type KeyStore,
   type KeyVersionRow,
@@ -285,12 +283,11 @@ export class KeyCatalog {
     if ([...this.#unstored].some(([name]) => name === first.name)) await this.#writes.settle();
     const before = this.#changes;
     const rewritesTime = first.state === 'deactivated' && to === 'deactivated';
-    if (rewritesTime) requireCapability(this.#cluster, 'retire');
     const changes = [
       ...versions.map((one) => ({
         version: one.version,
         from: one.state,
-        // A broker that was rolled back to an older release may lack the mark, and must reach the same result.
+        // A replica that applied the retirement without `rewritesTime` lacks the mark, and must reach the same result.
         ...(!isRetired(one) && { since: stateStamp(one) }),
         to,
         ...(rewritesTime && { rewritesTime }),
@@ -350,11 +347,6 @@ export class KeyCatalog {
         const unlessDown = (error: unknown): void => {
           if (!(error instanceof Failure && error.reason === 'STATE_UNAVAILABLE')) throw error;
         };
-        // An older peer's `restrict` does not suspend a rolled-back version, but it follows this.
-        if (this.#cluster !== undefined && to === 'suspended' && isRolledBack(current)) {
-          const change = { version, from: current.state, since: stateStamp(current), to };
-          await this.#store.changeStates(name, [change], restriction[3]).catch(unlessDown);
-        }
         await this.#store.restrict(...restriction).catch(unlessDown);
         this.#unstored.delete(restriction);
         if (this.#cluster !== undefined) await this.reload(name);

@@ -79,7 +79,7 @@ function untestedReplicas({ catalog, keys }: Options): Replica[] {
   });
 }
 
-/** The index does not hold digests, and the self-tests of release 0.7.0 have none, so this reads the newest test. */
+/** The index does not hold digests, and older self-tests may have none, so this reads the newest test. */
 async function hasDigest(queries: LogQueries, groups: readonly Group[]): Promise<boolean> {
   if (groups.length === 0) return false;
   if (groups.some(({ values }) => values[3] === CATALOG_RECORD)) return true;

@@ -6,9 +6,7 @@ import { join } from 'node:path';
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
 import { ABSENCE } from '../../test/fakes/cluster/absences.ts';
 import { cutOff, type KeysBroker, KeysCluster } from '../../test/fakes/cluster/keys-cluster.ts';
-import { once } from '../../test/fakes/cluster/memory-cluster.ts';
 import { Failure } from '../common/errors/failure.ts';
-import { membersWithout } from '../state/capabilities/members.ts';
 import { portOf } from '../state/sqlite/port.ts';
 import { AbsenceRows } from '../state/tables/absence-rows.ts';
 import { BearerRows } from '../state/tables/bearer-rows.ts';
@@ -29,7 +27,6 @@ beforeEach(async () => {
   directory = await mkdtempDisposable(join(tmpdir(), 'lastmile-claims-'));
   all = new KeysCluster();
   [a, b] = await all.two();
-  await announceAtPeer(['object claims']);
   await a.create('k', 'HS256');
 });
 afterEach(async () => {
@@ -37,12 +34,6 @@ afterEach(async () => {
   await all[Symbol.asyncDispose]();
   await directory.remove();
 });
-
-async function announceAtPeer(features: string[]): Promise<void> {
-  b.cluster.report('features', () => features);
-  b.cluster.announce();
-  await once(a, () => membersWithout(a.cluster, 'object claims').length === 1 - features.length);
-}
 
 /** Each call stands for a new process of `a`. */
 function start(): KeyAdministration {
@@ -183,7 +174,7 @@ it('grants only one of two simultaneous claims', async () => {
   expect(removal).toEqual({ status: 'fulfilled', value: importing.status === 'rejected' });
 });
 
-it('keeps an object that an older release imported without a claim during the sweep', async () => {
+it('keeps an object that was imported without a claim during the sweep', async () => {
   const ckaId = await leaveObject();
   const held = a.token.hold('bind');
   const sweeping = sweep();
@@ -202,13 +193,6 @@ it('keeps an object that an older release imported without a claim during the sw
   held.release();
   const alarms = await sweeping.finally(waited.resolve);
   expect([alarms, all.token.objects.length]).toEqual([[], 2]);
-});
-
-it('keeps an object that was left beside a member which makes no claims', async () => {
-  await announceAtPeer([]);
-  await leaveObject();
-  await announceAtPeer(['object claims']);
-  expect([await sweep(), all.token.objects.length]).toEqual([['leftover-may-be-used'], 2]);
 });
 
 it.each(['before', 'during'])(
@@ -247,14 +231,6 @@ it('keeps the object of a stored version that cannot be read back', async () => 
     [],
     2,
   ]);
-});
-
-it('waits while a member has been rolled back to a release that makes no claims', async () => {
-  await leaveObject();
-  await announceAtPeer([]);
-  expect([await sweep(), all.token.objects.length]).toEqual([['leftover-not-removed'], 2]);
-  await announceAtPeer(['object claims']);
-  expect([await sweep(), all.token.objects.length]).toEqual([[], 1]);
 });
 
 it('waits for the database, and for an absent member', async () => {

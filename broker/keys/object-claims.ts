@@ -7,7 +7,6 @@
 
 import { randomUUID } from 'node:crypto';
 import { Failure } from '../common/errors/failure.ts';
-import { membersWithout, requireCapability } from '../state/capabilities/members.ts';
 import type { Call } from '../state/cluster/call.ts';
 import type { Cluster } from '../state/cluster/cluster.ts';
 import {
@@ -54,19 +53,15 @@ export class ObjectClaims {
     );
   }
 
-  /**
-   * Identifies the times that the cluster has given up records, for a later `claimForRemoval`. Returns undefined beside
-   * an older member, which imports without a claim and gives up records without a trace.
-   */
-  losses(): string | undefined {
-    if (membersWithout(this.#cluster, 'object claims').length > 0) return undefined;
+  /** Identifies the times that the cluster has given up records, for a later `claimForRemoval`. */
+  losses(): string {
     return this.#records.fingerprint(RECORD_LOSSES, 'all');
   }
 
   /**
    * Returns true if no member can import the object from now on. The local catalog then shows any earlier import.
    * @param losses the result of `losses` when the object was abandoned. Records lost since then may hide an import.
-   * @throws Failure STATE_UNAVAILABLE; CONFLICT while a member is too old
+   * @throws Failure STATE_UNAVAILABLE
    */
   async claimForRemoval(object: ClaimedObject, losses: string): Promise<boolean> {
     // A claim would also stop the import that recovers such a key.
@@ -82,7 +77,6 @@ export class ObjectClaims {
 
   async #hasLostRecordsSince(losses: string): Promise<boolean> {
     await this.#cluster.catchUp();
-    requireCapability(this.#cluster, 'object claims');
     // An absent member may have imported the object in records that only it has.
     if (this.#cluster.hold !== undefined) throw this.#cluster.hold;
     return this.losses() !== losses;

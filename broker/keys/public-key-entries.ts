@@ -14,7 +14,7 @@ export function catalogRecord(version: KeyVersion, object: TokenObject): EntryDr
     key: version.name,
     version: version.version,
     decision: 'allow',
-    // The dossier of release 0.7.0 counts every `key-proof` without this reason as a self-test.
+    // No token was asked, so no reader of the log may take this entry for a self-test.
     reason: 'TOKEN_UNREACHABLE',
     performed: 'no',
     detail: { token: object.tokenSerial, ...publicKeyDetail(object) },

@@ -39,7 +39,6 @@ export interface OtherBrokers {
   readonly claims: Pick<ObjectClaims, 'claimForImport' | 'purposeOf'>;
   catchUp(): Promise<void>;
   requireNoneAbsent(): void;
-  requireKeyPools(): void;
   adopt(version: KeyVersion, follows?: number, recheck?: () => void): Promise<KeyVersion>;
   requireLost(name: string): Promise<void>;
   requireGone(serial: string): Promise<void>;

@@ -159,20 +159,13 @@ describe('a caller is sent to another member', () => {
     expect(await failureOf(uses['verify-mac'](caller))).toMatchObject(REFERRAL);
     expect(await verifyNew(callerOf())).toMatchObject({ valid: true });
   });
-
-  it('that runs release 0.7.0, if it has the token', async () => {
-    lose(KEYS.sign);
-    peer = { isLive: true, reports: { tokens: { 'serial-one': {} } } };
-    expect(await failureOf(uses.sign())).toMatchObject(REFERRAL);
-    peer = { isLive: true, reports: { tokens: { 'serial-other': {} } } };
-    expect((await failureOf(uses.sign())).reason).toBe('KEY_UNUSABLE');
-  });
 });
 
 describe('a caller stays', () => {
   it.each([
     ['has lost the key too', peerIsAsSick],
     ['does not serve', () => Object.assign(peer, { isLive: false })],
+    ['sends no report', () => Object.assign(peer, { reports: { tokens: { 'serial-one': {} } } })],
     ['sends a report that cannot be read', () => Object.assign(peer, { reports: { 'serving-tokens': 7 } })],
   ])('if the other member %s', async (_what, change) => {
     lose(KEYS.sign);

@@ -18,7 +18,6 @@ export const CAUSES = {
   'member-outdated': 'A member has not announced support for a feature that the request needs.',
   'member-excluded': 'This broker may no longer act as a member of its cluster.',
   'membership-mismatch': "The change does not fit the cluster's members or their recorded logs.",
-  'not-switched-over': 'The cluster still uses the state format of an earlier release.',
   standalone: 'The request needs a cluster, and this broker is standalone.',
   'broker-restarting': 'The broker is starting, stopping or being replaced.',
 

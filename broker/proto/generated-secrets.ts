@@ -2,6 +2,6 @@
 
 /**
  * A secret is handed out once, so each retry of these methods gets a new one and is charged. The broker ignores their
- * `request_id`. Clients send none, because brokers before 0.5.0 repeat the secret to any caller that knows the id.
+ * `request_id`. Clients send none.
  */
 export const GENERATES_SECRET: ReadonlySet<string> = new Set(['GenerateDataKey', 'GenerateRandom']);

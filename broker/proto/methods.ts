@@ -146,7 +146,6 @@ const ADMIN = {
   SnapshotState: { effect: 'none' },
   GoOnWithout: { effect: 'none' },
   RewriteJournal: { effect: 'none' },
-  SwitchOverCluster: { effect: 'permissive', administrator: true },
   AddClusterMember: { effect: 'mixed', administrator: true },
   RemoveClusterMember: { effect: 'restrictive', administrator: true },
   ListFormerMembers: { effect: 'none', administrator: true },

@@ -30,7 +30,7 @@ export const DETECTOR = { by: 'lastmile', reason: 'anomaly finding ' } as const;
 
 /**
  * The key of a frozen credential is a second `credential` row, `FINGERPRINT/key/DIGEST`, which applies while the
- * fingerprint is frozen. Replication, replay and restore treat it like any freeze, and 0.3.0 preserves it.
+ * fingerprint is frozen. Replication, replay and restore treat it like any freeze.
  */
 const KEY_SEPARATOR = '/key/';
 

@@ -61,8 +61,8 @@ counterpart('grpcurl', [MICROMAMBA, PROTOC], () => {
     });
     const refused = await grpcurl(
       'operator',
-      ['-d', '{"reason":"test"}'],
-      'lastmile.v1.Admin/SwitchOverCluster',
+      ['-d', '{"origin":"b","reason":"test"}'],
+      'lastmile.v1.Admin/RemoveClusterMember',
     );
     expect(refused.stderr).toContain('"cause": "standalone"');
   });

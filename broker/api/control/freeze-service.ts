@@ -14,8 +14,6 @@ import type { TokenKeys } from '../../keys/token-keys.ts';
 import type { FreezeRequest__Output } from '../../proto/gen/lastmile/v1/FreezeRequest.ts';
 import type { UnfreezeRequest__Output } from '../../proto/gen/lastmile/v1/UnfreezeRequest.ts';
 import { isHardware } from '../../proto/hardware-kinds.ts';
-import { supportUnknown } from '../../state/capabilities/members.ts';
-import type { Obstacle } from '../../state/cluster/obstacle.ts';
 import { CUT_OFF, cutOffSubject, MAX_ADMITTED_KEYS, parseCutOff } from '../../state/cut-offs.ts';
 import { FREEZE_KINDS, type FreezeKind, type Freezes, keySubject } from '../../state/freezes.ts';
 import type { FreezeRow } from '../../state/tables/freeze-rows.ts';
@@ -38,11 +36,6 @@ export interface FreezeServices {
   readonly freezes: Freezes;
   readonly reader: Pick<LogReader, 'queries'>;
   readonly administrators: () => readonly string[];
-  /** Returns the origins of the brokers that compare only fingerprints. */
-  readonly peersWithoutKeyFreezes: () => readonly string[];
-  /** Returns the origins of the members, also stopped ones, that have not announced that they enforce cut-offs. */
-  readonly membersWithoutCutOffs: () => readonly string[];
-  readonly clusterObstacle: () => Obstacle | undefined;
 }
 
 const KINDS: readonly FreezeKind[] = [...FREEZE_KINDS, CUT_OFF];
@@ -140,11 +133,6 @@ export function serveFreezes({ serve, change, position }: OperatorMethods, servi
     const key = await keyFrozen;
     const warnings = await warningsFor(permission, row, search);
     if (what !== 'credential') return { log, warnings };
-    for (const origin of services.peersWithoutKeyFreezes()) {
-      warnings.push(
-        `${origin} runs an earlier version that cannot enforce the freeze of a key, so other certificates for the key still work there: upgrade it, or freeze the workload`,
-      );
-    }
     const credentialKeys = key === subject ? [key] : services.freezes.keysFrozenWith(subject);
     return { log, warnings, credentialKeys, enforcesKeys: true };
   });
@@ -170,11 +158,7 @@ export function serveFreezes({ serve, change, position }: OperatorMethods, servi
     await Promise.allSettled(keyRows.map((keyRow) => lift(permission, keyRow, request)));
     return { log, warnings: [subject, ...keys].flatMap((key) => stillFrozen(freezes, key) ?? []) };
   });
-  serve('Admin', 'ListFreezes', () => ({
-    freezes: describeFreezes(services),
-    enforcesCutOffs: true,
-    membersWithoutCutOffs: services.membersWithoutCutOffs(),
-  }));
+  serve('Admin', 'ListFreezes', () => ({ freezes: describeFreezes(services), enforcesCutOffs: true }));
 }
 
 function requireUnchanged(row: FreezeRow, { kind, subject, since }: UnfreezeRequest__Output): void {
@@ -276,13 +260,13 @@ function freezeSubject(services: FreezeServices, kind: FreezeKind, subject: stri
     case 'claim':
       return recordedClaim(services, subject);
     case CUT_OFF:
-      return enforceableCutOff(services, subject);
+      return validCutOff(services, subject);
     default:
       return kind satisfies never;
   }
 }
 
-function enforceableCutOff(services: FreezeServices, subject: string): string {
+function validCutOff(services: FreezeServices, subject: string): string {
   const invalid = (text: string): Failure => new Failure('REQUEST_INVALID', text);
   const cutOff = parseCutOff({ kind: CUT_OFF, subject });
   if (cutOff === undefined || cutOffSubject(cutOff) !== subject) {
@@ -297,15 +281,7 @@ function enforceableCutOff(services: FreezeServices, subject: string): string {
       `the cut-off ${cutOff.time} is in the future: check the clock, and freeze the workload again`,
     );
   }
-  const older = services.membersWithoutCutOffs();
-  if (older.length === 0) return subject;
-  const obstacle = services.clusterObstacle();
-  if (obstacle !== undefined) throw supportUnknown('cut-off', obstacle);
-  throw new Failure(
-    'CONFLICT',
-    `not every member has announced support for cut-offs: upgrade and start ${older.join(', ')}, or remove a lost member`,
-    { because: 'member-outdated' },
-  );
+  return subject;
 }
 
 function namedSources(services: FreezeServices): EvidenceSource[] {

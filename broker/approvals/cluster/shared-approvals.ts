@@ -3,7 +3,6 @@
 import { isOutvotedPeer, MAX_CLOCK_OFFSET_MS } from '../../common/clock-majority.ts';
 import { Failure } from '../../common/errors/failure.ts';
 import { pruningTime } from '../../common/schedule-clock.ts';
-import { membersWithout } from '../../state/capabilities/members.ts';
 import type { Cluster } from '../../state/cluster/cluster.ts';
 import { publicCauseOf } from '../../state/cluster/obstacle-failures.ts';
 import type { StateStore } from '../../state/sqlite/database.ts';
@@ -163,7 +162,7 @@ export class SharedApprovals implements ClusterApprovals {
     const skewMs = opener?.skewMs ?? 0;
     const startsInMs = Date.parse(notBefore) - clock.now();
     // A clock that has gone wrong since must not expire the approvals that its broker dated correctly.
-    if (startsInMs <= 0 && this.#hasStoppedDating(origin, skewMs)) return 0;
+    if (startsInMs <= 0 && isOutvotedPeer(skewMs, this.#cluster.peers())) return 0;
     const measuredMs = skewMs < MIN_SKEW_MS ? 0 : skewMs;
     // The date is in the opening broker's future too, so its clock was wrong then, and the local one does not lag.
     if (opener?.isLive === true && startsInMs > measuredMs + MAX_CLOCK_OFFSET_MS) return measuredMs;
@@ -180,24 +179,6 @@ export class SharedApprovals implements ClusterApprovals {
       aheadMs: Math.max(0, ...differing.map(({ skewMs }) => -skewMs)),
       behindMs: Math.max(0, ...trusted.map(({ skewMs }) => skewMs)),
     };
-  }
-
-  /** A release before 0.6.0 goes on dating approvals by an outvoted clock. */
-  #hasStoppedDating(origin: string, skewMs: number): boolean {
-    if (!isOutvotedPeer(skewMs, this.#cluster.peers())) return false;
-    return !membersWithout(this.#cluster, 'clock-votes').includes(origin);
-  }
-
-  /** A 0.2.0 broker stops following approvals at the first row that it cannot parse, even after a policy rollback. */
-  requireReadable({ bound, content }: Pick<ApprovalRequest, 'bound' | 'content'>): void {
-    if (bound === undefined && content.kind !== 'manifest') return;
-    if (membersWithout(this.#cluster, 'bind and manifests').length > 0) {
-      throw new Failure(
-        'BUSY',
-        'a broker of this cluster is too old for rules with `bind` or `covers: manifest`: ask an operator to upgrade it',
-        { because: 'member-outdated' },
-      );
-    }
   }
 
   async publish(

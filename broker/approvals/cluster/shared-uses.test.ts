@@ -368,15 +368,6 @@ describe('a request that a fast clock dated in the future', () => {
   });
 });
 
-test('an approval expires by the fast clock of an older broker, which may have dated it', async () => {
-  const id = await approved();
-  const { cluster } = b.member;
-  await once(b.member, () => cluster.peers().every(({ isLive }) => isLive));
-  const [ofA, ofC] = cluster.peers();
-  cluster.peers = () => [{ ...ofA, skewMs: 30 * 86_400_000, reports: { status: {} } }, ofC];
-  expect((await b.seen(id)).state).toBe('expired');
-});
-
 test('approval calls, including those waiting for a vote, fail during a database outage and work again afterwards', async () => {
   const id = await approved();
   const other = await b.ask(approvalRequirement('pay 2'));

@@ -39,7 +39,7 @@ export interface ApprovalRequest {
   readonly content: ApprovalContent;
   /** Id of the deciding rule. */
   readonly rule: string;
-  /** The sorted parts of the rule's quorum. Present only if it has `all`, so that older releases refuse the document. */
+  /** The sorted parts of the rule's quorum. Present only if it has `all`. */
   readonly all?: readonly Seats[];
   /** The sorted branches of the rule's quorum. Present only if it has `any`, and never together with `all`. */
   readonly any?: readonly Branch[];
@@ -58,7 +58,7 @@ export interface ApprovalRequest {
 /** A caller's own context has no line breaks, so it cannot imitate this. */
 const ENCRYPTION_MARK = '\nencryption context: ';
 
-/** Appends the encryption context to `artefact`, because older brokers in a cluster cannot parse a new member. */
+/** Appends the encryption context to `artefact`, because the signed document has no member for it. */
 export function approvedContext(
   context: RequestContext | undefined,
   encryption: object | undefined,

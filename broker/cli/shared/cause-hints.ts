@@ -20,7 +20,6 @@ export const CAUSE_HINTS: Readonly<Record<Cause, string>> = {
   'member-outdated': `${STATUS} shows an operator each member's version; docs/guides/upgrade.md shows how to upgrade one`,
   'member-excluded': `use another broker; this broker's operational log tells an operator why it is excluded`,
   'membership-mismatch': `${STATUS} lists the members`,
-  'not-switched-over': `an operator must upgrade every member and run ${lastmile`cluster switch-over --reason '…'`}, which ends rollback to releases before 0.5.0`,
   standalone: 'connect to a member of a cluster, or set one up with docs/guides/cluster.md',
   'broker-restarting': 'try again in a few seconds, or use another broker',
 

@@ -43,9 +43,9 @@ export interface CredentialContent {
   readonly key: string | undefined;
   /** The `authority` of the X.509-SVID in the evidence, if any. */
   readonly authority: string | undefined;
-  /** That SVID's `authorityKeys`, used only for auditing. Absent in credentials from earlier builds. */
+  /** That SVID's `authorityKeys`, used only for auditing. Credentials that predate this field lack it. */
   readonly authorityKeys?: readonly string[] | undefined;
-  /** That SVID's `lineage`. Absent in credentials from earlier builds, which last until they expire. */
+  /** That SVID's `lineage`. Credentials that predate this field lack it, and last until they expire. */
   readonly lineage?: Lineage | undefined;
   /** `Appraisal.signer` of all other evidence. */
   readonly signers: readonly string[];

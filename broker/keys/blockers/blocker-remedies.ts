@@ -5,7 +5,7 @@ import { lastmileLine } from '../../common/command-hint.ts';
 import type { Blocker } from './blocker.ts';
 
 export interface BlockedTask {
-  /** The key, or `key@version` for a destruction. Empty if a leader of an older release does not name it. */
+  /** The key, or `key@version` for a destruction. Empty if the leader's note names none. */
   readonly subject: string;
   readonly blocker: Blocker;
   /** Further steps that depend on the task instead of its blocker, such as cancelling it. */
@@ -80,8 +80,6 @@ function stepsFor(blocker: Blocker, key: string, retry: Step): Remedy {
         },
         retry,
       ];
-    case 'key-change-awaits-upgrade':
-      return [{ page: 'docs/guides/upgrade.md#upgrade', note: 'upgrade the older members' }];
     case 'key-change-awaits-final-log':
       return [
         {
@@ -114,7 +112,7 @@ function stepsFor(blocker: Blocker, key: string, retry: Step): Remedy {
     case 'rotation-stopped':
       return [
         {
-          page: 'docs/runbooks/alerts.md#lastmilerotationstopped',
+          page: 'docs/runbooks/alerts.md#a-rotation-is-blocked',
           note: 'make those workloads load the new version',
         },
         {
@@ -244,7 +242,7 @@ function stepsFor(blocker: Blocker, key: string, retry: Step): Remedy {
     case 'schedule-stalled':
       return [
         {
-          page: 'docs/runbooks/alerts.md#lastmileschedulestalled',
+          page: 'docs/runbooks/alerts.md#scheduled-work-is-late',
           note: 'check the clock and the other alarms',
         },
         retry,

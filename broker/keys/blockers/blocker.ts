@@ -62,7 +62,6 @@ export const BLOCKER = z.discriminatedUnion('id', [
     [
       'key-change-clock-uncertain',
       'key-change-awaits-cluster',
-      'key-change-awaits-upgrade',
       'key-change-blocked',
       'rotation-stopped',
       'rotation-needs-issuer-certificate',
@@ -104,7 +103,6 @@ const PUBLIC_CAUSES: Readonly<Record<Blocker['id'], Cause | undefined>> = {
   'key-change-clock-uncertain': 'clock-uncertain',
   'schedule-future-dated': 'clock-uncertain',
   'key-change-awaits-member': 'member-silent',
-  'key-change-awaits-upgrade': 'member-outdated',
   'key-change-awaits-final-log': 'data-at-risk',
   'destruction-has-gaps': 'data-at-risk',
   'destruction-loses-data': 'data-at-risk',

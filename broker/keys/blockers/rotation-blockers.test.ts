@@ -4,7 +4,6 @@ import { commandsOf, expectAlarm } from '../../../test/fakes/monitoring/alarms.t
 import { rotationAlarms } from '../../server/status/rotations.ts';
 import { keyMetrics } from '../../server/wiring/key-metrics.ts';
 import { LeaderNotes } from '../cluster/leader-tasks.ts';
-import { olderLeadersWait } from '../rotation/rollout-wait.ts';
 import { clockBlocker, frozenBlocker, problemText } from './blocker.ts';
 import { blockerAlarms } from './blocker-alarms.ts';
 
@@ -37,7 +36,7 @@ it('tells a member to accept the clock at the leader', async () => {
 });
 
 it.each([
-  ['no blocker, as in release 0.6.0', undefined],
+  ['no blocker', undefined],
   ['an unknown blocker', { id: 'from-a-later-release', fact: 'new' }],
   ['a name that looks like an option', frozenBlocker('token', '--help')],
 ])("keeps the text of a leader's note with %s", async (_, blocker) => {
@@ -70,25 +69,6 @@ it('names the token whose object for the next version was replaced', async () =>
     rotationAlarms(broker.rotating.rotations, Date.now()),
   );
   expect(commandsOf(alarm)).toEqual([['tokens', 'readmit', 'one', '--reason', 'advised']]);
-});
-
-it('recognises the planned waits of a 0.6.0 leader, but not its other problems', () => {
-  const versions = [1, 2].map((version) => ({ version, state: 'active', algorithms: [] }));
-  const row = { key: 'k', version: 2, step: 'activate', since: 0, overlapMs: 0, keepMs: 0, waitMs: HOUR };
-  const wait = 'waiting until 1970-01-01T01:00:00.000Z';
-  expect(olderLeadersWait(row, `api has not fetched version 2; ${wait}, when…`, versions)).toEqual({
-    id: 'rotation-awaits-clients',
-    fact: 'api has not fetched version 2',
-    version: 2,
-    untilMs: HOUR,
-  });
-  expect(
-    olderLeadersWait({ ...row, step: 'deactivate' }, `version 1 still signs for api; ${wait}; …`, versions),
-  ).toMatchObject({ id: 'rotation-awaits-signers', version: 1 });
-  expect(olderLeadersWait(row, 'token a is frozen', versions)).toBeUndefined();
-  const many = 'a, b, 3 more, untracked workloads have not fetched version 2';
-  expect(olderLeadersWait(row, `${many}; ${wait}, when…`, versions).fact).toBe(many);
-  expect(olderLeadersWait(row, `the token said: ${many}; ${wait}`, versions)).toBeUndefined();
 });
 
 it('does not count a planned wait for clients as a stopped rotation', () => {

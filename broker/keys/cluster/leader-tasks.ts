@@ -14,7 +14,7 @@ const NOTES = z.array(
     problem: z.string(),
     awaited: z.string(),
     until: z.number().optional(),
-    // Release 0.6.0 sends neither of these, and a later release may know other blockers.
+    // A leader of an adjacent release may know other blockers.
     blocker: BLOCKER.optional().catch(undefined),
     keys: z.array(z.string()).optional(),
   }),

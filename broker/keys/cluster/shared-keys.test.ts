@@ -1,7 +1,6 @@
 // @module-tag heavy
 
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
-import { z } from 'zod';
 import { ABSENCE } from '../../../test/fakes/cluster/absences.ts';
 import { cutOff, type KeysBroker, KeysCluster } from '../../../test/fakes/cluster/keys-cluster.ts';
 import { once } from '../../../test/fakes/cluster/memory-cluster.ts';
@@ -23,36 +22,7 @@ afterEach(() => all[Symbol.asyncDispose]());
 
 const proven = (broker: KeysBroker, id: string) => once(broker, () => broker.keys.bindings(id).length === 1);
 
-/** Makes `b` a serving broker that announces no capability. */
-async function makeOlder(): Promise<void> {
-  for (const name of ['features', 'approval-format']) b.cluster.report(name, () => undefined);
-  b.cluster.report('status', () => ({}));
-  b.cluster.announce();
-  await once(a, () => a.cluster.peers().some(({ reports }) => 'status' in reports));
-}
-
-it.each(['ecdsa-log-key', 'secp256k1'])('answers the query %s of release 0.5.0', async (name) => {
-  await once(a, () => a.cluster.peers().some(({ reports }) => 'keyQuestions' in reports));
-  const topic = { name, words: '', query: z.null(), answer: z.literal(true) };
-  const answers = await a.sharedKeys.peerQueries.query(topic, null, { of: 'live', limitMs: 8000 });
-  expect([...answers.values()]).toEqual([true]);
-});
-
 describe('an ES256 audit log signing key in a cluster', () => {
-  it('is created beside release 0.2.0, which announces nothing but answers a query', async () => {
-    await makeOlder();
-    await a.create('lastmile/log', 'ES256');
-    expect(a.states('lastmile/log')).toHaveLength(1);
-  });
-
-  it('refuses to create the key, leaving no object, unless all running brokers support it', async () => {
-    await makeOlder();
-    const topic = { name: 'ecdsa-log-key', words: '', query: z.null(), answer: z.boolean() };
-    b.sharedKeys.peerQueries.answer(topic, () => false);
-    await expect(a.create('lastmile/log', 'ES256')).rejects.toThrow('upgrade all brokers first');
-    expect([a.states('lastmile/log'), all.token.objects]).toEqual([[], []]);
-  });
-
   it('a key created at one broker becomes active and usable at the other', async () => {
     await a.create('lastmile/log', 'ES256');
     await proven(b, 'lastmile/log#1');
@@ -77,19 +47,6 @@ describe('key creation in a cluster', () => {
     await absences.end('gone', [ABSENCE.epoch]);
     a.rotations.recheck();
     await once(a, () => a.states('k').length === 2);
-  });
-
-  it('creates no pool key beside a member that does not announce pools', async () => {
-    await expect(a.create('dns/pool-es256-000001', 'ES256')).rejects.toThrow('`claim-key`');
-    expect(all.token.objects).toEqual([]);
-  });
-
-  it('creates an ES256K key only if all running brokers support the curve', async () => {
-    await a.create('supported', 'ES256K');
-    await proven(b, 'supported#1');
-    await makeOlder();
-    await expect(a.create('k', 'ES256K')).rejects.toThrow('upgrade all brokers first');
-    expect([a.states('k'), all.token.objects.length]).toEqual([[], 1]);
   });
 
   it('the other broker self-tests a new AES-GCM key and reserves part of its encryption limit in advance', async () => {

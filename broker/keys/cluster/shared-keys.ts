@@ -2,10 +2,7 @@
 
 import { z } from 'zod';
 import { AdapterError } from '../../../hsm-adapters/adapter.ts';
-import type { Algorithm } from '../../../hsm-adapters/algorithms.ts';
-import { isLogKeyName, isRenewalCaName } from '../../../policy/names/key-name.ts';
 import { Failure } from '../../common/errors/failure.ts';
-import { membersWithout, requireCapability } from '../../state/capabilities/members.ts';
 import type { CallOf } from '../../state/cluster/call.ts';
 import type { Cluster } from '../../state/cluster/cluster.ts';
 import type { StateStore } from '../../state/sqlite/database.ts';
@@ -19,8 +16,6 @@ import type { PendingReservations } from '../pending-reservations.ts';
 import { isLost, type OtherBrokers } from '../replicas.ts';
 import { isLoggedIn, type TokenKeys } from '../token-keys.ts';
 import { PeerQueries } from './peer-queries.ts';
-
-type Capability = Parameters<typeof requireCapability>[1];
 
 interface SharedKeysOptions {
   readonly cluster: Cluster;
@@ -47,36 +42,6 @@ const HAS_TOKEN = {
   query: z.string(),
   answer: z.boolean(),
 };
-const ECDSA_LOG_KEY = {
-  name: 'ecdsa-log-key',
-  words: 'that it supports an ES256 log key (upgrade all brokers first)',
-  query: z.null(),
-  answer: z.literal(true),
-};
-/** Releases up to 0.5.0 ask about these capabilities, instead of reading them in the heartbeat. */
-const CAPABILITY_QUERIES = [ECDSA_LOG_KEY.name, 'secp256k1'];
-/** What members need before a key has this algorithm. Undefined if every release knows it. */
-const ALGORITHM_CAPABILITIES: Readonly<Record<Algorithm, Capability | undefined>> = {
-  ES256: undefined,
-  ES384: undefined,
-  ES512: undefined,
-  Ed25519: undefined,
-  RS256: undefined,
-  RS384: undefined,
-  RS512: undefined,
-  PS256: undefined,
-  PS384: undefined,
-  PS512: undefined,
-  'ML-DSA-44': undefined,
-  'ML-DSA-65': undefined,
-  'ML-DSA-87': undefined,
-  HS256: undefined,
-  HS384: undefined,
-  HS512: undefined,
-  A256GCM: undefined,
-  'RSA-OAEP-256': undefined,
-  ES256K: 'ES256K',
-};
 
 /** Longer than the time for which a crashed broker still counts as live. */
 const ANSWER_MS = 8000;
@@ -99,9 +64,6 @@ export class SharedKeys implements OtherBrokers, Disposable {
     this.peerQueries = this.#opened.use(new PeerQueries(cluster));
     this.peerQueries.answer(VERSION_STATUS, ({ name, version }) => this.#versionStatus(name, version));
     this.peerQueries.answer(HAS_TOKEN, (serial) => keys.tokenOf(serial) !== undefined);
-    for (const name of CAPABILITY_QUERIES) {
-      this.peerQueries.answer({ name, words: '', query: z.null(), answer: z.boolean() }, () => true);
-    }
     encryptions.share(cluster, options.pendingReservations);
     catalog.follow((key) => this.#expectEncryptions(key));
     // Also reserve encryption blocks when the database returns. A broker that started without it has only local ones.
@@ -126,24 +88,6 @@ export class SharedKeys implements OtherBrokers, Disposable {
     if (hold !== undefined) throw hold;
   }
 
-  async #requireCapabilities({ name, spec, algorithms }: KeyVersion): Promise<void> {
-    if (isLogKeyName(name, this.#options.catalog.logKey) && spec.type === 'ec') {
-      await this.requireEcdsaLogKey();
-    }
-    if (isRenewalCaName(name, this.#options.catalog.logKey)) {
-      requireCapability(this.#options.cluster, 'renewal');
-    }
-    for (const algorithm of algorithms) {
-      const capability = ALGORITHM_CAPABILITIES[algorithm];
-      if (capability !== undefined) requireCapability(this.#options.cluster, capability);
-    }
-  }
-
-  /** An older member would let anyone sign with an unclaimed key. @throws Failure CONFLICT */
-  requireKeyPools(): void {
-    requireCapability(this.#options.cluster, 'claim-key');
-  }
-
   /**
    * Adds a version to the catalog before binding it, because another broker may be creating a different key with the
    * same number. @throws before adding it: AdapterError if the self-test fails; Failure CONFLICT if that broker won;
@@ -152,7 +96,6 @@ export class SharedKeys implements OtherBrokers, Disposable {
    */
   async adopt(version: KeyVersion, follows?: number, recheck?: () => void): Promise<KeyVersion> {
     const { catalog, keys } = this.#options;
-    await this.#requireCapabilities(version);
     for (const object of version.objects) {
       const token = keys.tokenOf(object.tokenSerial);
       if (token === undefined) throw new Error(`token ${object.tokenSerial} is not configured`);
@@ -200,16 +143,6 @@ export class SharedKeys implements OtherBrokers, Disposable {
         { because: 'token-state' },
       );
     }
-  }
-
-  /**
-   * An older broker would misread the key as Ed25519 and hand its log over to a key that does not exist.
-   * @throws Failure CONFLICT, STATE_UNAVAILABLE
-   */
-  async requireEcdsaLogKey(): Promise<void> {
-    if (membersWithout(this.#options.cluster, 'ES256 log key').length === 0) return;
-    // Release 0.2.0 supports it, but its heartbeat looks like that of 0.1.0.
-    await this.peerQueries.query(ECDSA_LOG_KEY, null, { of: 'live', limitMs: ANSWER_MS });
   }
 
   /** @throws Failure CONFLICT if a live peer still has a token for the key; STATE_UNAVAILABLE */

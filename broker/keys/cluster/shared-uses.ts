@@ -19,7 +19,6 @@ import {
   outstandingOf,
   partOfOutstanding,
   type UncountedMember,
-  withSharedAsRow,
 } from '../consumers/outstanding-ciphertexts.ts';
 import type { KeyVersion } from '../key-catalog.ts';
 import { earliestUse } from '../provenance.ts';
@@ -56,16 +55,16 @@ const USES = {
 const OUTSTANDING = {
   name: 'outstanding',
   words: 'its outstanding ciphertexts for the version',
-  // `exposure` asks for `exposed` too. Brokers before 0.5.0 ignore it, and do not set `readsShared`.
+  // `exposure` asks for `exposed` too. Without `readsShared`, release 0.9.0 would also list shared keys as a row.
   query: z.object({
     name: z.string(),
     version: z.number(),
     exposure: z.object({ isRsa: z.boolean() }).optional(),
     readsShared: z.boolean().optional(),
   }),
-  // Brokers up to 0.6.0 omit `logSize`, and do not answer `DIGESTS`.
-  answer: OUTSTANDING_PART.extend({ exposed: z.number().optional(), logSize: z.number().optional() }),
+  answer: OUTSTANDING_PART.extend({ exposed: z.number().optional(), logSize: z.number() }),
 };
+const EXPOSED = { ...OUTSTANDING, answer: z.object({ exposed: z.number() }) };
 const DIGESTS = {
   name: 'digests',
   words: OUTSTANDING.words,
@@ -110,11 +109,12 @@ export class SharedUses {
     peerQueries.answer(USES, async ({ key, versions }) =>
       summed((await reader.versionUses(key)).filter(({ version }) => versions.includes(version))),
     );
-    peerQueries.answer(OUTSTANDING, async ({ exposure, readsShared, ...version }, signal) => {
+    peerQueries.answer(OUTSTANDING, async ({ exposure, ...query }, signal) => {
+      const version = { name: query.name, version: query.version };
       const logSize = reader.size;
       const part = await partOfOutstanding(reader, version, signal, MAX_WORKLOADS);
       return {
-        ...(readsShared === true ? part : withSharedAsRow(part)),
+        ...part,
         ...(exposure && { exposed: await exposedDataKeysOf(reader, { ...version, ...exposure }, signal) }),
         logSize,
       };
@@ -172,7 +172,8 @@ export class SharedUses {
   async outstanding(subject: KeyVersion, signal: AbortSignal): Promise<Outstanding> {
     const { name, version, purpose } = subject;
     if (purpose !== 'encrypt') return combineOutstanding([]);
-    const others = await this.#countAtPeers({ name, version, readsShared: true }, signal);
+    const asking = { of: 'listed', limitMs: COUNT_MS, signal } as const;
+    const others = await this.#peerQueries.query(OUTSTANDING, { name, version, readsShared: true }, asking);
     // Ask after the query, which skips a member that is removed meanwhile.
     const uncounted = await this.uncounted(subject);
     const former = this.#finalTotals(subject).map(({ outstanding }) => ({ part: outstanding }));
@@ -184,30 +185,22 @@ export class SharedUses {
       part: await partOfOutstanding(this.#reader, { name, version }, signal),
       readPage: (from) => this.#pages.page({ ...query, from }, signal),
     };
-    const peers = [...others].map(([origin, { logSize, ...part }]): CountedLog => {
-      if (logSize === undefined) return { part };
-      return { part, readPage: (from) => this.#pageAtPeer({ ...query, origin, logSize, from }, signal) };
-    });
+    const peers = [...others].map(
+      ([origin, { logSize, ...part }]): CountedLog => ({
+        part,
+        readPage: (from) => this.#pageAtPeer({ ...query, origin, logSize, from }, signal),
+      }),
+    );
     const counted = await outstandingAcross([own, ...peers, ...former]);
     return uncounted.length === 0 ? counted : { ...counted, uncounted };
   }
 
-  /** Sums `exposedDataKeysOf` over the peers. Undefined if one is too old to count. @throws see `PeerQueries.query` */
-  async exposedAtPeers(
-    { name, version, isRsa }: ExposureSubject,
-    signal: AbortSignal,
-  ): Promise<number | undefined> {
-    const answers = await this.#countAtPeers({ name, version, exposure: { isRsa } }, signal);
-    let sum = 0;
-    for (const { exposed } of [...answers.values(), ...this.#finalTotals({ name, version })]) {
-      if (exposed === undefined) return undefined;
-      sum += exposed;
-    }
-    return sum;
-  }
-
-  #countAtPeers(query: z.infer<typeof OUTSTANDING.query>, signal: AbortSignal) {
-    return this.#peerQueries.query(OUTSTANDING, query, { of: 'listed', limitMs: COUNT_MS, signal });
+  /** Sums `exposedDataKeysOf` over the peers and the final logs. @throws see `PeerQueries.query` */
+  async exposedAtPeers({ name, version, isRsa }: ExposureSubject, signal: AbortSignal): Promise<number> {
+    const asking = { of: 'listed', limitMs: COUNT_MS, signal } as const;
+    const answers = await this.#peerQueries.query(EXPOSED, { name, version, exposure: { isRsa } }, asking);
+    const parts = [...answers.values(), ...this.#finalTotals({ name, version })];
+    return parts.reduce((sum, { exposed }) => sum + exposed, 0);
   }
 
   async #pageAtPeer(query: z.infer<typeof DIGESTS.query>, signal: AbortSignal): Promise<DigestPage> {

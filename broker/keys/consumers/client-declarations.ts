@@ -13,7 +13,7 @@ type LastSeen = Map<string, number>;
 type Stored = Readonly<Record<'clients' | 'lists', readonly [string, number][]>> & {
   readonly silentAt: number;
   readonly holds?: readonly Hold[];
-  /** Brokers before 0.6.0 store none. */
+  /** Absent in rows that predate this field. */
   readonly pins?: readonly [version: number, at: number][];
 };
 /** `version` is the newest for which the holder has a certificate, or 0 if it holds nothing. */

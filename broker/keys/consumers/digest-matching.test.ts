@@ -47,16 +47,14 @@ function logsOf(records: number[][]) {
   return logs;
 }
 
-/** Counts at the first member. The `old` ones answer as release 0.6.0 does, and `former` ones have final logs. */
-async function count([own, ...others], { old = '', former = '', beforePage = (_peers) => undefined } = {}) {
+/** Counts at the first member. The `former` ones have final logs. */
+async function count([own, ...others], { former = '', beforePage = (_peers) => undefined } = {}) {
   const peers = new Map();
   const totals = [];
   for (const log of others) {
     if (former.includes(log.origin)) {
       const outstanding = await partOfOutstanding(log, VERSION, signal);
       totals.push(JSON.stringify({ uses: [], outstanding, exposed: 0 }));
-    } else if (old.includes(log.origin)) {
-      peers.set(log.origin, { outstanding: () => partOfOutstanding(log, VERSION, signal) });
     } else {
       const answerers = peers.getOrInsert(log.origin, {});
       new SharedUses(
@@ -95,7 +93,7 @@ it('counts exactly the ciphertexts that no member has rewrapped', () =>
     }),
   ));
 
-it.each([{ old: 'c' }, { former: 'c' }])('reaches zero if one log gives only sums: %j', (members) =>
+it.each([{ former: 'c' }])('reaches zero if one log gives only sums: %j', (members) =>
   fc.assert(
     fc.property(records(2), async (all) => {
       expect((await count(logsOf(all), members)).total).toBe(0);
@@ -103,7 +101,7 @@ it.each([{ old: 'c' }, { former: 'c' }])('reaches zero if one log gives only sum
   ),
 );
 
-it.each([{ old: 'c' }, { old: 'b', former: 'c' }])('is never too low beside %j', (members) =>
+it.each([{ former: 'c' }, { former: 'bc' }])('is never too low beside %j', (members) =>
   fc.assert(
     fc.property(records(2), fc.nat(2), async (all, maker) => {
       expect((await count(logsOf([...all, [maker]]), members)).total).toBeGreaterThan(0);
@@ -112,15 +110,15 @@ it.each([{ old: 'c' }, { old: 'b', former: 'c' }])('is never too low beside %j',
 );
 
 it.each([
-  ['two older members rewrapped the same ciphertext', 'bc', [...times(4, [0, 1]), [0, 1, 2]]],
-  ['a job ran again at an older member', 'c', [...times(200, [0, 1, 2]), [0, 2]]],
-])('reaches zero if %s', async (_, old, all) => {
-  expect((await count(logsOf(all), { old })).total).toBe(0);
+  ['two former members rewrapped the same ciphertext', 'bc', [...times(4, [0, 1]), [0, 1, 2]]],
+  ['a job ran again at a former member', 'c', [...times(200, [0, 1, 2]), [0, 2]]],
+])('reaches zero if %s', async (_, former, all) => {
+  expect((await count(logsOf(all), { former })).total).toBe(0);
 });
 
-it('gives an upper bound if an older member repeated too many rewraps to find them', async () => {
+it('gives an upper bound if a former member repeated too many rewraps to find them', async () => {
   const logs = logsOf([...times(300, [0, 1]), ...times(20, [0, 1, 2]), [0, 2]]);
-  expect(await count(logs, { old: 'c' })).toMatchObject({ total: 1, movedElsewhere: 21 });
+  expect(await count(logs, { former: 'c' })).toMatchObject({ total: 1, movedElsewhere: 21 });
 });
 
 it.each([

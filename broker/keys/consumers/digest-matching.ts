@@ -12,7 +12,7 @@ import {
 
 export interface CountedLog {
   readonly part: OutstandingPart;
-  /** Reads the page that starts at a bucket. A final log's record, and a member up to 0.6.0, have only `part`. */
+  /** Reads the page that starts at a bucket. A final log's record has only `part`. */
   readonly readPage?: PageReader | undefined;
 }
 

@@ -132,7 +132,7 @@ export class KeyConsumers {
     if (consumer === undefined || consumer.traces.size === MAX_VERSIONS) return;
     const { declarations } = consumer;
     const { hasPins } = declarations.restore(stated);
-    // An older broker's row does not say whether its uses pinned the version.
+    // A row without pins does not say whether its uses pinned the version.
     if (!hasPins) declarations.pin(row.version, row.usedAt);
     // Assume that the pinned uses went on for as long as they could have stayed unwritten.
     const storedPin = declarations.pinnedAt(row.version);

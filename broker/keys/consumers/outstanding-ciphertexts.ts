@@ -61,7 +61,6 @@ export interface OutstandingPart {
   /** Ciphertexts created elsewhere and re-encrypted here. */
   readonly moved: number;
   readonly movedDigests: string;
-  /** Brokers before 0.5.0 omit it. */
   readonly shared?: SharedKeys | undefined;
 }
 
@@ -123,13 +122,6 @@ export async function partOfOutstanding(
   }
   const rows = count.result().byWorkload.map((row, i) => (i < named ? row : { ...row, workload: '' }));
   return { ...count.asPart(), byWorkload: [...joined(rows).byWorkload] };
-}
-
-/** Lists a part's shared data keys as ciphertexts, for a broker before 0.5.0, which would otherwise count zero. */
-export function withSharedAsRow(part: OutstandingPart): OutstandingPart {
-  const { shared, byWorkload } = part;
-  if (shared === undefined || shared.count === 0) return part;
-  return { ...part, byWorkload: [...byWorkload, sharedRow(shared.count, shared.lastAt)] };
 }
 
 /** A shared data key never leaves the count, because one rewrapped copy does not stand for the others. */

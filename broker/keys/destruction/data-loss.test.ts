@@ -159,13 +159,6 @@ it('asks for the refusals that another broker has not stored yet', async () => {
   await expectHeld(/api was refused a decryption/);
 });
 
-it('waits for the upgrade of a broker that reports neither gaps nor refusals', async () => {
-  b.cluster.report('features', () => []);
-  await b.destructions.begin(asked);
-  await expectHeld(/^upgrade b/);
-  await expectAlarm('key-change-awaits-upgrade', destructionAlarms(a.destructions, Date.now()));
-});
-
 it("waits if another broker's log loses entries during the waiting period", async () => {
   await b.destructions.begin(asked);
   b.ownLog.gaps.push({ cause: 'lost', interval: { until: '2030' } });

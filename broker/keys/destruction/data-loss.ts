@@ -184,9 +184,8 @@ function readWarning(id: string, { last }: RecentReads, clock: ScheduleClock): s
 
 /** The last check, after the waiting period. @throws Failure CONFLICT if more may be lost than the row accepts */
 export function requireAcceptedLoss(version: KeyVersion, row: DestructionRow, dependents: Dependents): void {
-  const { total, gaps, refused, tooOld } = dependents;
+  const { total, gaps, refused } = dependents;
   const { without = [], despiteReads } = row;
-  if (tooOld.length > 0) throw new Blocked({ id: 'key-change-awaits-upgrade', fact: upgradeAdvice(tooOld) });
   if (refused !== undefined && !despiteReads) throw stillRead(version, refused);
   requireComplete(version, gaps, without);
   if (total > row.abandoned) {
@@ -200,7 +199,7 @@ export function requireAcceptedLoss(version: KeyVersion, row: DestructionRow, de
   if (!despiteReads) requireStillUnread(`${row.key}@${row.version}`, dependents, without);
 }
 
-/** Finds the reads that were in flight at the first check, or that an older release did not look for. */
+/** Finds the reads that were in flight at the first check, or of a destruction that was scheduled without that check. */
 function requireStillUnread(
   id: string,
   { total, gaps, reads }: Dependents,
@@ -229,8 +228,4 @@ export function stillRead({ purpose }: KeyVersion, { workload, at }: RefusedDecr
     advice: `. Resume the version and ${remedy}, or resume it and destroy it again with ${commandName('keys destroy --despite-reads')}`,
     loss: { despiteReads: true },
   });
-}
-
-export function upgradeAdvice(tooOld: Evidence['tooOld']): string {
-  return `upgrade ${tooOld.join(', ')}, because releases before 0.6.0 report neither lost audit entries nor refused decryptions`;
 }

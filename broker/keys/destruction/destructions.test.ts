@@ -15,7 +15,6 @@ import { commandsOf, expectAlarm } from '../../../test/fakes/monitoring/alarms.t
 import type { Entry } from '../../audit/entry/entry-format.ts';
 import { gapsIn } from '../../audit/history/log-gaps.ts';
 import { destructionAlarms } from '../../server/status/destructions.ts';
-import { CAPABILITIES } from '../../state/capabilities/table.ts';
 import { asPort } from '../../state/sqlite/port.ts';
 import { AcceptedReadRows } from '../../state/tables/accepted-read-rows.ts';
 import { DestructionRows } from '../../state/tables/destruction-rows.ts';
@@ -588,20 +587,17 @@ describe('a decryption that is refused during the waiting period', () => {
         associatedData: Buffer.of(),
       }),
     );
-  const rollbackBlockers = () => CAPABILITIES['destruction-holds'].rollback.uses(fixture);
 
   it.each(['decrypt', 'reEncrypt'])(
     'is reported at once, and holds the destruction: %s',
     async (operation) => {
       await destructions.begin(asked);
       await pass(HOUR);
-      expect(rollbackBlockers()).toEqual([]);
       expect((await read(operation)).reason).toBe('KEY_UNUSABLE');
       await vi.advanceTimersByTimeAsync(0);
       expect(destructions.list()).toMatchObject([
         { isStillRead: true, problem: expect.stringContaining(API) },
       ]);
-      expect(rollbackBlockers()).toEqual([expect.stringContaining(`keys resume ${KEY}@1`)]);
       // The hold outlasts the audit entry.
       fixture.log.entries.length = 0;
       await restart();

@@ -16,7 +16,6 @@ import { Failure } from '../../common/errors/failure.ts';
 import { isFutureDated, type ScheduleClock } from '../../common/schedule-clock.ts';
 import { SerialWork } from '../../common/serial-work.ts';
 import type { Log } from '../../common/telemetry/log.ts';
-import { requireCapability } from '../../state/capabilities/members.ts';
 import type { Cluster } from '../../state/cluster/cluster.ts';
 import type { Freezes } from '../../state/freezes.ts';
 import type { AcceptedRead, AcceptedReadStore } from '../../state/tables/accepted-read-rows.ts';
@@ -181,9 +180,7 @@ export class Destructions {
     signal: AbortSignal,
   ): Promise<CheckedLoss> {
     const current = this.#options.lifecycle.check('destroy', request.key, request.version);
-    const loss = await checkDataLoss(current, request, this.#options, signal);
-    if (loss.reads.length > 0) requireCapability(this.#options.cluster, 'accept-reads');
-    return loss;
+    return await checkDataLoss(current, request, this.#options, signal);
   }
 
   /** Durably disables the version and starts the cancellation period. @throws Failure see `KeyLifecycle.check` */

@@ -4,8 +4,6 @@ import { z } from 'zod';
 import { type Gap, verdictOf } from '../../audit/history/verdict.ts';
 import type { LogStart } from '../../audit/query/queries.ts';
 import type { LogReader } from '../../audit/reader/log-reader.ts';
-import { membersWithout } from '../../state/capabilities/members.ts';
-import type { Cluster } from '../../state/cluster/cluster.ts';
 import { REFUSED_DECRYPTION } from '../../state/tables/destruction-rows.ts';
 import { stateStamp } from '../../state/tables/key-rows.ts';
 import type { Peers } from '../cluster/shared-uses.ts';
@@ -23,15 +21,12 @@ export type CountGap = z.infer<typeof COUNT_GAP>;
 const EVIDENCE = z.object({
   gaps: z.array(COUNT_GAP),
   refused: REFUSED_DECRYPTION.optional(),
-  // Release 0.6.0 omits it.
-  reads: LOGGED_READS.extend({ gaps: z.array(READ_GAP) }).optional(),
+  reads: LOGGED_READS.extend({ gaps: z.array(READ_GAP) }),
 });
 type OwnEvidence = z.infer<typeof EVIDENCE>;
 
 export interface Evidence extends Omit<OwnEvidence, 'reads'> {
   readonly readHistory: ReadHistory;
-  /** The members of older releases, which cannot answer. While there are any, no peer is asked. */
-  readonly tooOld: readonly string[];
 }
 
 const TOPIC = {
@@ -47,7 +42,6 @@ interface LogEvidenceOptions extends ReadSources {
   readonly catalog: Pick<KeyCatalog, 'find' | 'versions'>;
   readonly reader: ReadSources['reader'] & Pick<LogReader, 'history'>;
   readonly refusedDecryptions: Pick<RefusedDecryptions, 'of'>;
-  readonly cluster: Cluster | undefined;
   readonly peerQueries: Peers;
 }
 
@@ -65,24 +59,21 @@ export class LogEvidence {
 
   /** @throws errors from the audit log; see also `PeerQueries.query` */
   async of(version: KeyVersion, signal: AbortSignal): Promise<Evidence> {
-    const { catalog, cluster, reader } = this.#options;
+    const { catalog, reader } = this.#options;
     const successor = successorOf(catalog, version);
-    if (!isSecret(version)) return { gaps: [], tooOld: [], readHistory: { successor, logs: [], gaps: [] } };
-    const tooOld = membersWithout(cluster, 'destruction-holds');
-    const answers = new Map(tooOld.length === 0 ? await this.#atPeers(version, signal) : []);
+    if (!isSecret(version)) return { gaps: [], readHistory: { successor, logs: [], gaps: [] } };
+    const answers = new Map(await this.#atPeers(version, signal));
     answers.set(reader.origin, await this.#own(version, signal));
     const all = [...answers.values()];
     const refusals = all.map(({ refused }) => refused);
-    const readGaps = [...answers].flatMap(([origin, { reads }]) => reads?.gaps ?? oldReleaseGap(origin));
     return {
       // Only ciphertexts are counted.
       gaps: version.purpose === 'encrypt' ? all.flatMap(({ gaps }) => gaps) : [],
       refused: refusals.find((refused) => refused?.scheduledAt === stateStamp(version)),
-      tooOld,
       readHistory: {
         successor,
-        logs: all.flatMap(({ reads }) => reads ?? []),
-        gaps: [...readGaps, ...tooOld.map(oldReleaseGap)],
+        logs: all.map(({ reads }) => reads),
+        gaps: all.flatMap(({ reads }) => reads.gaps),
       },
     };
   }
@@ -120,10 +111,6 @@ export class LogEvidence {
     const since = isMisdatedAfter(earliest, await reader.history.start()) ? '' : earliest;
     return verdictOf(await reader.history.gaps({ since }), 'absence').blocking;
   }
-}
-
-function oldReleaseGap(origin: string): ReadGap {
-  return { id: `${origin} reads`, reason: `broker ${origin} cannot report its reads until it is upgraded` };
 }
 
 function describeReadGap(origin: string, gap: Gap, { restoredAt = '', knownUntil = '' }: LogStart): ReadGap {

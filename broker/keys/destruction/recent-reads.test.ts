@@ -25,7 +25,6 @@ async function withRealLog(broker: KeysBroker) {
   const log = await logged.open();
   broker.reader.queryPage = log.reader.queryPage.bind(log.reader);
   broker.reader.queries = log.reader.queries.bind(log.reader);
-  broker.cluster.report('features', () => ['destruction-holds', 'accept-reads']);
   /** Logs a success a second from now, by a clock that is `aheadMs` fast. */
   async function write(entry: object, aheadMs = 0): Promise<void> {
     all.clock.jump(1000);
@@ -170,11 +169,6 @@ describe('accepted reads', () => {
     await a.lifecycle.change('resume', 'k', 1);
     await expect(check()).rejects.toThrow(STILL_READ);
   });
-
-  it('need every member to support them', async () => {
-    b.cluster.report('features', () => ['destruction-holds']);
-    await expect(check({ acceptReads: true })).rejects.toThrow('upgrade and start b');
-  });
 });
 
 describe('a gap in the search for reads', () => {
@@ -228,9 +222,9 @@ describe('a gap in the search for reads', () => {
     expect((await check({ key: 'm' })).gaps).toEqual([]);
   });
 
-  it('comes from a member that answers as release 0.6.0 does', async () => {
+  it('is an error if a member answers without its reads', async () => {
     b.sharedKeys.peerQueries.answer({ name: 'evidence', query: { parse: Object } }, () => ({ gaps: [] }));
-    await expect(check()).rejects.toThrow('broker b cannot report its reads');
+    await expect(check()).rejects.toThrow('its response is from another version');
   });
 
   it('comes from time that the broker has not seen pass, but only if there is a read', async () => {

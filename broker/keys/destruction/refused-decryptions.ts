@@ -116,7 +116,7 @@ function periodOf({ id, stateSince }: KeyVersion): string {
 
 function isInWaitingPeriod(entry: Entry, version: KeyVersion): boolean {
   if (!isRefusalOf(entry, version)) return false;
-  // The mark does not depend on clocks. Entries of releases before 0.6.0 have only their time.
+  // The mark does not depend on clocks. Entries without the mark have only their time.
   return entry.detail?.['destructionScheduledAt'] === stateStamp(version) || entry.time >= version.stateSince;
 }
 

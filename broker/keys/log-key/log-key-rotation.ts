@@ -27,7 +27,7 @@ export interface LogKeyOptions {
   readonly signers: LogSigners;
   readonly catalog: KeyCatalog;
   readonly keys: TokenKeys;
-  readonly sharedKeys?: Pick<SharedKeys, 'requireEverywhere' | 'requireEcdsaLogKey'> | undefined;
+  readonly sharedKeys?: Pick<SharedKeys, 'requireEverywhere'> | undefined;
   readonly administration: Pick<KeyAdministration, 'checkNextLogKey' | 'prepareNextLogKey'>;
   readonly audit: Pick<AuditLog, 'append'>;
   readonly clock: { now(): number };
@@ -123,8 +123,7 @@ export function logKeySteps(options: LogKeyOptions): LogKeySteps {
       if (next === undefined) {
         // Check before writing the audit entry, because a blocked step is retried repeatedly.
         inUse();
-        const [request] = administration.checkNextLogKey(token, algorithm);
-        if (request.spec.type === 'ec') await options.sharedKeys?.requireEcdsaLogKey();
+        administration.checkNextLogKey(token, algorithm);
         next = await auditedKeyChange('Admin.PrepareKeyVersion', row, { tokens: [token] }, options, () =>
           administration.prepareNextLogKey(token, algorithm),
         );

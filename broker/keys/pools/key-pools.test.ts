@@ -1,17 +1,13 @@
 import { expect, it } from 'vitest';
-import { ABSENCE, beginAbsence, keyRow, switchedStore } from '../../../test/fakes/cluster/absences.ts';
-import { MemoryCluster, once } from '../../../test/fakes/cluster/memory-cluster.ts';
-import { KeyUseFixture } from '../../../test/fakes/key-use/key-use-fixture.ts';
-import { announceCapabilities, membersWithout } from '../../state/capabilities/members.ts';
+import { beginAbsence, keyRow, switchedStore } from '../../../test/fakes/cluster/absences.ts';
+import { MemoryCluster } from '../../../test/fakes/cluster/memory-cluster.ts';
 import { callOf } from '../../state/cluster/call.ts';
 import { heldCallFailure } from '../../state/cluster/holds.ts';
 import { resendingOf } from '../../state/cluster/lost-calls.ts';
 import { Replica } from '../../state/cluster/replica.ts';
 import { portOf } from '../../state/sqlite/port.ts';
-import { AbsenceRows } from '../../state/tables/absence-rows.ts';
 import { KeyRows } from '../../state/tables/key-rows.ts';
 import { type PoolClaim, PoolClaimRows } from '../../state/tables/pool-claim-rows.ts';
-import { KeyPools } from './key-pools.ts';
 
 const FIRST = 'dns/pool-es256-000001';
 const SECOND = 'dns/pool-es256-000002';
@@ -44,41 +40,6 @@ it('gives a key to one of three racing members, and one key to a request that is
     expect(new PoolClaimRows(store).find(FIRST)).toEqual(claimOf(FIRST, `w${won.indexOf(true)}`));
   }
 });
-
-it('refuses claims until every member announces them', async () => {
-  await using members = new MemoryCluster(['a', 'b']);
-  const a = await members.start('a');
-  const b = await members.start('b');
-  const local = new KeyUseFixture(['one']);
-  await using _ = { [Symbol.asyncDispose]: () => local.close() };
-  const pools = new KeyPools({ ...a, catalog: local.catalog, keys: local.keys, freezes: local.freezes });
-  expect(() => pools.requireSupport()).toThrow('upgrade and start b');
-  announceCapabilities(b.cluster);
-  b.cluster.announce();
-  await once(a, () => membersWithout(a.cluster, 'claim-key').length === 0);
-  pools.requireSupport();
-});
-
-it.each(['cut off', 'held'])(
-  'gives a retryable refusal while it is %s and lacks the heartbeat of a member',
-  async (state) => {
-    await using members = new MemoryCluster(['a', 'b']);
-    const a = await members.start('a');
-    const local = new KeyUseFixture(['one']);
-    await using _ = { [Symbol.asyncDispose]: () => local.close() };
-    const pools = new KeyPools({ ...a, catalog: local.catalog, keys: local.keys, freezes: local.freezes });
-    if (state === 'held') {
-      await portOf(AbsenceRows, a.store).begin(['b'], ABSENCE);
-    } else {
-      a.line.isCut = true;
-      await once(a, () => a.cluster.writeBlockedReason !== undefined);
-    }
-    const metadata = { cause: state === 'held' ? 'member-absent' : 'database-unreachable' };
-    expect(() => pools.requireSupport()).toThrow(
-      expect.objectContaining({ reason: 'STATE_UNAVAILABLE', metadata }),
-    );
-  },
-);
 
 it("holds claims while a member is absent, and restores that member's claims even after its keys were spent", () => {
   const own = new Replica(switchedStore());

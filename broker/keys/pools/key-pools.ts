@@ -3,9 +3,7 @@
 import { isPoolKeyName, parsePoolKeyName } from '../../../policy/names/pool-key-name.ts';
 import { operationsReturning } from '../../../policy/operations.ts';
 import { Failure } from '../../common/errors/failure.ts';
-import { membersWithout, requireCapability } from '../../state/capabilities/members.ts';
 import type { Cluster } from '../../state/cluster/cluster.ts';
-import { unavailable } from '../../state/cluster/obstacle-failures.ts';
 import type { Freezes } from '../../state/freezes.ts';
 import type { StateStore } from '../../state/sqlite/database.ts';
 import { type Port, portOf } from '../../state/sqlite/port.ts';
@@ -37,7 +35,7 @@ interface KeyPoolsOptions {
   readonly catalog: Pick<KeyCatalog, 'find' | 'versions' | 'names' | 'namesWithin'>;
   readonly keys: TokenKeys;
   readonly freezes: Pick<Freezes, 'isFrozen'>;
-  readonly cluster: Pick<Cluster, 'peers' | 'isSwitchedOver' | 'confirmed' | 'obstacle' | 'hold'> | undefined;
+  readonly cluster: Pick<Cluster, 'confirmed'> | undefined;
 }
 
 /** Reads come from the local state by primary key, and only for pool keys. */
@@ -115,18 +113,6 @@ export class KeyPools {
     return state === 'unclaimed'
       ? undefined
       : new Failure('KEY_UNUSABLE', `this pool key is ${state}`, { because: 'key-pool' });
-  }
-
-  /** An older member would stop at the record, and let anyone sign. @throws Failure CONFLICT, STATE_UNAVAILABLE */
-  requireSupport(): void {
-    const { cluster } = this.#options;
-    if (cluster === undefined) return;
-    if (membersWithout(cluster, 'claim-key').length === 0) return;
-    // An outage or a failover can hide the heartbeat of a member that does support claims.
-    const { obstacle, hold } = cluster;
-    if (obstacle !== undefined) throw unavailable(obstacle);
-    if (hold !== undefined) throw hold;
-    requireCapability(cluster, 'claim-key');
   }
 
   /** Atomic across the cluster, and durable when it resolves. Returns false if it lost a race. */

@@ -6,7 +6,6 @@ import type { AuditLog } from '../../audit/entry/entry.ts';
 import type { Alarm } from '../../common/alarms/alarm.ts';
 import type { Log } from '../../common/telemetry/log.ts';
 import { messageOf } from '../../common/unknown.ts';
-import { requireCapability } from '../../state/capabilities/members.ts';
 import type { Cluster } from '../../state/cluster/cluster.ts';
 import { isRetired, stateStamp } from '../../state/tables/key-rows.ts';
 import { Blocked, type Blocker, blockerOf, problemText } from '../blockers/blocker.ts';
@@ -153,8 +152,7 @@ export class RetirementSchedule implements AsyncDisposable {
   }
 
   async #advance(key: string): Promise<void> {
-    const { catalog, retirement, cluster } = this.#options;
-    if (cluster !== undefined) requireCapability(cluster, 'retire');
+    const { catalog, retirement } = this.#options;
     const candidates: KeyVersion[] = [];
     const failures: unknown[] = [];
     for (const version of catalog.versions(key).filter((one) => this.#dueSetting(one))) {

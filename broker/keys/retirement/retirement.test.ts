@@ -8,7 +8,6 @@ import { policyOf } from '../../../test/fakes/key-use/key-use-fixture.ts';
 import { expectRemedy } from '../../../test/fakes/monitoring/alarms.ts';
 import { warningsOf } from '../../common/alarms/alarm.ts';
 import { openRetirement, type RetirementComponents } from '../../server/wiring/retirement.ts';
-import { announceCapabilities } from '../../state/capabilities/members.ts';
 import { StateStore } from '../../state/sqlite/database.ts';
 import { isRetired } from '../../state/tables/key-rows.ts';
 import { isVerifying, publishedKeys } from '../publication/key-set.ts';
@@ -114,20 +113,6 @@ it('waits for an absent peer, and says so', async () => {
     [1],
     [expect.stringContaining('not running')],
   ]);
-});
-
-it('waits while an older broker runs', async () => {
-  b.cluster.report('status', () => ({}));
-  b.cluster.announce();
-  await once(a, () => a.cluster.peers().some(({ reports }) => 'status' in reports));
-  await expect(retiring.retirement.retire(a.catalog.find('k', 1)!)).rejects.toThrow('upgrade all brokers');
-  await pass(31);
-  expect([published(), a.audit.of('method')]).toEqual([[1], []]);
-  announceCapabilities(b.cluster);
-  b.cluster.announce();
-  await once(a, () => a.cluster.peers().some(({ reports }) => reports.features?.includes('retire')));
-  await pass(1);
-  expect([published(), warningsOf(retiring.schedule.alarms())]).toEqual([[], []]);
 });
 
 it.each<[string, () => unknown]>([

@@ -84,7 +84,7 @@ export class Retirement {
     return `due only by a clock that is in doubt: see ${commandName('status')}`;
   }
 
-  /** Durable when it resolves. @throws Failure CONFLICT if the version has changed, or an older broker runs */
+  /** Durable when it resolves. @throws Failure CONFLICT if the version has changed */
   async retire(version: KeyVersion): Promise<KeyVersion> {
     const obstacle = problemText(await this.awaitedLog(version)) || this.obstacle(version);
     if (obstacle !== undefined) {

@@ -26,14 +26,7 @@ import { rotationSchedule, startDueRotations } from './automatic-rotation.ts';
 import { awaitedConsumers } from './consumer-wait.ts';
 import { type LostVersion, planRotation, type RotationRequest, restarted, URGENT } from './plan-rotation.ts';
 import { rollbackTarget } from './rollback-target.ts';
-import {
-  awaitedConfirmation,
-  confirmed,
-  isConfirmed,
-  olderLeadersWait,
-  withPause,
-  withWaitLimit,
-} from './rollout-wait.ts';
+import { awaitedConfirmation, confirmed, isConfirmed, withPause, withWaitLimit } from './rollout-wait.ts';
 import { alreadyRotating, dueAt, type Rotation, type Step } from './rotation-state.ts';
 import {
   applyTransition,
@@ -464,10 +457,6 @@ export class Rotations {
 
   #noteOf(row: RotationRow): Omit<LeaderNote, 'about'> {
     const note = this.#shared?.noteOf(row);
-    if (note?.blocker?.id === 'key-change-blocked') {
-      const wait = olderLeadersWait(row, note.problem, this.#options.catalog.versions(row.key));
-      return { ...note, blocker: wait ?? note.blocker };
-    }
     if (note !== undefined) return note;
     const blocker = this.#problems.get(row.key);
     return {

@@ -11,7 +11,7 @@ import { Blocked, type Blocker } from '../blockers/blocker.ts';
 import type { KeyVersion } from '../key-catalog.ts';
 import { isPastWaitLimit, namesOf, pausedOrResumed } from './consumer-wait.ts';
 import { WAIT_LIMIT_MS } from './plan-rotation.ts';
-import { dueAt, replacedBy } from './rotation-state.ts';
+import { dueAt } from './rotation-state.ts';
 import type { RotationStepOptions } from './rotation-steps.ts';
 
 /** The shortest time without a signature after which a workload counts as having left a version. */
@@ -104,29 +104,4 @@ export async function waitForSigners(
   const advice = `: switch each to version ${row.version}; ${limit}; ${lastmile`keys deactivate ${key}@${old.version} --reason '…'`} ends its use now`;
   if (isOver) throw new Blocked({ id: 'rotation-stopped', fact, advice });
   throw new Blocked({ id: 'rotation-awaits-signers', fact, advice, version: old.version, untilMs });
-}
-
-const NAME = String.raw`(?:[^ ]+|\d+ more|untracked workloads)`;
-const NAMES = `${NAME}(?:, ${NAME})*`;
-const UNAWARE = String.raw`${NAMES} ha(?:s|ve) not fetched version \d+`;
-const SIGNING = String.raw`version \d+ still signs for ${NAMES}(?:: switch each to version \d+)?`;
-/** The wording of 0.6.0, from the first word on. No name has a space, so an error that quotes such a text does not match. */
-const OLDER_WAIT = new RegExp(String.raw`^(${UNAWARE}|${SIGNING}); waiting until ([\d-]+T[\d:.]+Z)`);
-
-/**
- * Recognises a planned wait for workloads in the note of a 0.6.0 leader, which sends only text. Those two waits alone
- * quote the row's wait limit. A member cannot derive them, because it does not know the other members' callers.
- */
-export function olderLeadersWait(
-  row: RotationRow,
-  problem: string,
-  versions: readonly KeyVersion[],
-): Blocker | undefined {
-  if (row.waitMs === undefined) return undefined;
-  const untilMs = dueAt(row) + row.waitMs;
-  const [, fact = '', until] = OLDER_WAIT.exec(problem) ?? [];
-  if (until !== new Date(untilMs).toJSON()) return undefined;
-  if (row.step === 'activate') return { id: 'rotation-awaits-clients', fact, version: row.version, untilMs };
-  const old = replacedBy(row.version, versions).find(({ version }) => fact.startsWith(`version ${version} `));
-  return old && { id: 'rotation-awaits-signers', fact, version: old.version, untilMs };
 }

@@ -4,7 +4,6 @@ import { z } from 'zod';
 import type { Cluster, Peer } from '../../state/cluster/cluster.ts';
 import type { KeyVersion } from '../key-catalog.ts';
 import type { TokenKeys } from '../token-keys.ts';
-import { brokersWith } from './cluster/token-reports.ts';
 import { FITNESS, type Fitness, fitnessWithin, type TokenFitness } from './token-fitness.ts';
 
 const REPORT = 'serving-tokens';
@@ -18,7 +17,7 @@ const SERVING_TOKENS = z.record(
     region: z.string().optional(),
     isSlow: z.boolean(),
     unusable: z.array(z.string()),
-    /** The duration of each trial that found a version slow, or without a version, everything. Release 0.8.0 omits it. */
+    /** The duration of each trial that found a version slow, or without a version, everything. */
     slow: z.array(z.object({ version: z.string().optional(), ms: z.number() })).optional(),
   }),
 );
@@ -83,9 +82,7 @@ export class MemberFitness implements Disposable {
 }
 
 function fitnessOfPeer(peer: Peer, keys: Options['keys']): FitnessOfMember {
-  const report = peer.reports[REPORT];
-  if (report === undefined) return fitnessWithoutReport(peer);
-  const tokens = Object.entries(SERVING_TOKENS.safeParse(report).data ?? {});
+  const tokens = Object.entries(SERVING_TOKENS.safeParse(peer.reports[REPORT]).data ?? {});
   return (version, isAllowed, timeMs) => {
     const able = tokens.filter(
       ([serial, token]) =>
@@ -117,13 +114,4 @@ function serves(
   if (!version.objects.some(({ tokenSerial }) => tokenSerial === serial)) return false;
   if (!keys.regions.admits(version.name, token)) return false;
   return !token.unusable.includes(version.id);
-}
-
-/** A member on release 0.7.0 counts as able if it has one of the version's tokens. */
-function fitnessWithoutReport(peer: Peer): FitnessOfMember {
-  return (version, isAllowed) => {
-    if (version === undefined) return FITNESS.fit;
-    const serials = version.objects.map(({ tokenSerial }) => tokenSerial).filter(isAllowed);
-    return serials.some((serial) => brokersWith(serial, [peer]).length > 0) ? FITNESS.fit : FITNESS.unable;
-  };
 }

@@ -14,7 +14,6 @@ import { isFutureDated, pruningTime, type ScheduleClock } from '../../common/sch
 import type { Log } from '../../common/telemetry/log.ts';
 import { logAlarm } from '../../common/telemetry/log-alarm.ts';
 import { messageOf } from '../../common/unknown.ts';
-import { requireCapability } from '../../state/capabilities/members.ts';
 import type { Cluster } from '../../state/cluster/cluster.ts';
 import type { Freezes } from '../../state/freezes.ts';
 import type { CertificateStore, RevokedCertificate } from '../../state/tables/certificate-rows.ts';
@@ -49,15 +48,6 @@ export interface CrlOptions {
 export type UnstoredRevocations = Set<readonly RevokedCertificate[]>;
 
 type Owner = Pick<CrlRow, 'path' | 'key' | 'version' | 'authorityKeyId'>;
-
-/**
- * Release 0.7.0 loads a profile with an ML-DSA issuer, but cannot sign its CRL. A policy with `mlDsaIssuer` has already
- * passed this check, and repeating it could delay a revocation. @throws Failure CONFLICT
- */
-function requireUpgradedMembers(cluster: Cluster | undefined, { version, profile }: IssuerKey): void {
-  if (version.spec.type !== 'ml-dsa' || profile.mlDsaIssuer === true) return;
-  requireCapability(cluster, 'mlDsaIssuer');
-}
 
 export class Crl {
   readonly owner: Owner;
@@ -210,7 +200,6 @@ export class Crl {
   ): Promise<void> {
     const { issuer, version, profile } = signer;
     const { store, crlStore, cluster, signing, audit, clock, numberFloor = 0 } = this.#options;
-    requireUpgradedMembers(cluster, signer);
     const [{ crlEntries, tbsCrl }, { signed }] = await Promise.all([
       import('./tbs-crl.ts'),
       import('./issuance/der.ts'),

@@ -18,8 +18,8 @@ import type { IssuerKey } from './issuer-keys.ts';
 const MAX_ROWS_PER_SERIAL = 16;
 
 /**
- * A certificate without a row is `adopted` if an issuer's key verifies it: an older release or a holder of the PIN
- * issued it. Those from other issuers, or expired by `liveAt` (Unix milliseconds), are `unknown`.
+ * A certificate without a row is `adopted` if an issuer's key verifies it: it predates the rows, or a holder of the
+ * PIN issued it. Those from other issuers, or expired by `liveAt` (Unix milliseconds), are `unknown`.
  * @throws Failure REQUEST_INVALID for a malformed serial or certificate
  */
 export async function findCertificates(

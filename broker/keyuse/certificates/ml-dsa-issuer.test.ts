@@ -6,8 +6,7 @@ import { verify, X509Certificate } from 'node:crypto';
 import { AsnConvert } from '@peculiar/asn1-schema';
 import { CertificateList } from '@peculiar/asn1-x509';
 import { afterEach, beforeEach, expect, it, vi } from 'vitest';
-import { loadPolicy } from '../../../policy/load/load.ts';
-import { DAY, input, ROOT, SELF, spkiOf } from '../../../test/fakes/certificates/certificate-fixture.ts';
+import { input, ROOT, SELF, spkiOf } from '../../../test/fakes/certificates/certificate-fixture.ts';
 import { IssuingFixture, issuingPolicy } from '../../../test/fakes/certificates/issuing-fixture.ts';
 import { crlUrlOf, webProfile } from '../../../test/fakes/certificates/parent-ca.ts';
 import { callerOf, callFor, failureOf, policyOf } from '../../../test/fakes/key-use/key-use-fixture.ts';
@@ -15,17 +14,11 @@ import { parseCertificate } from '../../identity/x509/certificate.ts';
 import { kidOf } from '../../keys/key-catalog.ts';
 import { distinctPublicKeys } from '../../keys/public-keys.ts';
 import { checkNextIssuerKey, mlDsaIssuerAlarms } from '../../server/policy/issuer-validity.ts';
-import { RollbackTarget } from '../../server/upgrade/rollback.ts';
-import { CAPABILITY_NAMES } from '../../state/capabilities/table.ts';
-import { Crl } from './crl.ts';
 import { parseCsr } from './issuance/csr.ts';
 import { certificateRequest } from './issuance/sign-certificate.ts';
 import { issuerCsrs } from './issuer-csr.ts';
 
 const ML_DSA_ROOT = { ...ROOT, mlDsaIssuer: true };
-const WITHOUT_ML_DSA = new RollbackTarget({
-  features: CAPABILITY_NAMES.filter((name) => name !== 'mlDsaIssuer' && name !== 'mlDsaSubjects'),
-});
 
 let ca: IssuingFixture;
 beforeEach(() => {
@@ -123,57 +116,13 @@ it("signs no CRL in the place of a token that is down, and keeps issuing with th
   ]);
 });
 
-it('signs no CRL beside an older member, under a profile that the older member can load', async () => {
-  await start();
-  const version = ca.catalog.find('ca', 1);
-  const older = { origin: 'old', isLive: true, hasStopped: false, reports: { status: {}, features: [] } };
-  const problem = async (peers) => {
-    const store = {
-      lastRevocation: async () => 0,
-      revokedAfter: () => Promise.reject(new Error('began to sign')),
-    };
-    const signing = { rejectionReason: () => undefined };
-    const options = { store, signing, cluster: { peers: () => peers }, clock: ca.clock, log: vi.fn() };
-    const crl = new Crl(
-      options,
-      { keys: { isCompromised: () => false }, unstored: new Set() },
-      { key: 'ca', version: 1, path: '/crl' },
-    );
-    crl.signer = { version, issuer: {}, profile: { crl: { validity: DAY }, validity: {} } };
-    await crl.refresh(true);
-    return crl.problem;
-  };
-  expect(await problem([older])).toMatch(/mlDsaIssuer/);
-  expect(await problem([])).not.toMatch(/mlDsaIssuer/);
-});
-
 it("issues no certificate that is accepted as a workload's identity", async () => {
   await start();
   const { raw } = await ca.issue();
   expect(() => parseCertificate(raw)).toThrow('signature algorithm 2.16.840.1.101.3.4.3.18 is not accepted');
 });
 
-it('blocks a rollback while the policy has a term, or a certificate needs the CRL', async () => {
-  const roots = await start();
-  const blocks = (terms: object) =>
-    WITHOUT_ML_DSA.problems('blocks', {
-      store: ca.store,
-      catalog: ca.catalog,
-      activePolicy: async () => loadPolicy(Buffer.from(policyText(roots, terms)), {}),
-    });
-  // The roots are certificates of their own keys.
-  await ca.revoke({ selection: { key: 'ca' } });
-  expect(await blocks({})).toEqual([]);
-  expect(await blocks({ mlDsaIssuer: true })).toEqual([expect.stringContaining('`mlDsaIssuer`')]);
-  expect(await blocks({ mlDsaSubjects: true })).toEqual([expect.stringContaining('`mlDsaSubjects`')]);
-
-  await ca.issue();
-  expect(await blocks({})).toEqual([expect.stringContaining('cannot sign the CRL of ca@1')]);
-  vi.spyOn(Date, 'now').mockReturnValue(ca.clock.now() + 31 * DAY * 1000);
-  expect(await blocks({})).toEqual([]);
-});
-
-it('lets only a profile with `mlDsaIssuer` list more certificates than older releases load', async () => {
+it('lets only a profile with `mlDsaIssuer` list as many as 16 large certificates', async () => {
   const [root] = await start('ML-DSA-87');
   const sixteen = Array(16).fill(root);
   expect(() => policyOf(policyText(sixteen, {}))).toThrow('needs `mlDsaIssuer`');

@@ -22,8 +22,6 @@ class Host {
   /** How long its monotonic clock has stood still. */
   suspendedMs = 0;
   isUp = true;
-  /** Sends no clock report, like release 0.5.0. */
-  isOld = false;
   /** How many heartbeats late it hears the others. The database claims that they are new. */
   lag = 0;
   declines = false;
@@ -63,7 +61,7 @@ class Host {
   }
 
   beat(): void {
-    this.sent.push({ sentAt: time + this.errorMs, reports: this.isOld ? {} : { clock: this.#report() } });
+    this.sent.push({ sentAt: time + this.errorMs, reports: { clock: this.#report() } });
   }
 }
 
@@ -103,13 +101,7 @@ function expectHealthy({ clock, declines }: Host): void {
 
 beforeEach(() => found(3));
 
-describe.each([false, true])('among peers (of release 0.5.0: %s)', (isOld) => {
-  beforeEach(() => {
-    a.isOld = isOld;
-    b.isOld = isOld;
-    pass(200);
-  });
-
+describe('among peers', () => {
   describe.each([63_000, -63_000, 9 * HOUR, -9 * HOUR, 400 * DAY, -400 * DAY])(
     'a clock that is wrong by %i ms',
     (errorMs) => {

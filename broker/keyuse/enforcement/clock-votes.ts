@@ -18,7 +18,7 @@ const FIRST_CONTACT_MS = 30_000;
 const MAX_POLL_GAP_MS = 1000;
 
 const challengeSchema = z.object({ run: z.string().max(36), at: z.number() });
-/** Releases before 0.6.0 send none. */
+/** A member that is still starting sends none. */
 const reportSchema = z.object({
   challenge: challengeSchema,
   answers: z.array(challengeSchema),
@@ -47,7 +47,7 @@ type VotingCluster = Pick<Cluster, 'peers' | 'report' | 'watch' | 'declineLeader
 
 /**
  * A heartbeat that was delayed, replayed or read after a pause makes its sender's clock look slow. It therefore counts
- * only if it shows the same offset as the one before it, and answers a recent challenge if its release can.
+ * only if it shows the same offset as the one before it, and answers a recent challenge.
  */
 export class ClockVotes implements Disposable {
   readonly #cluster: VotingCluster;
@@ -118,7 +118,7 @@ export class ClockVotes implements Disposable {
     const report = reportSchema.safeParse(reports[REPORT]).data;
     const isRepeated = before !== undefined && Math.abs(offsetMs - before.offsetMs) <= JITTER_MS;
     const isAnswer = report?.answers.some(({ run, at }) => run === this.#run && now - at <= FRESH_MS);
-    const isFresh = isRepeated && isAnswer !== false;
+    const isFresh = isRepeated && isAnswer === true;
     const firstOffsetMs = before?.firstOffsetMs ?? (isFresh ? offsetMs : undefined);
     const firstHeardAt = before?.firstHeardAt ?? this.#listenedMs;
     const reading = { sentAt, offsetMs, report, isFresh, firstHeardAt, firstOffsetMs };

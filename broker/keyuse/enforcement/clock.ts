@@ -48,7 +48,7 @@ export interface ClockRecord {
   /** `steadyNow` at that moment. Defaults to `seenAt`. */
   readonly steadyAt?: number;
   readonly unseenMs: number;
-  /** When that time went unseen. Releases before 0.6.0 omit it, and the time then counts as just before `seenAt`. */
+  /** When that time went unseen. In a file without it, the time counts as just before `seenAt`. */
   readonly unseenSpans?: readonly TimeSpan[] | undefined;
   /** The downtime that was too short to count as unseen. */
   readonly stoppedSpans?: readonly TimeSpan[] | undefined;

@@ -64,7 +64,7 @@ class Uses {
         store: awkward(asPort(new RequestRows(this.#store))),
         writer: state,
         logged: { find: () => undefined, entry: async () => undefined },
-        secret: { value: undefined, hasOlderMember: false },
+        secret: { value: undefined },
       },
       now: () => 1,
       refuse: async (_caller, _call, _method, failure) => failure,

@@ -12,7 +12,7 @@ import { codec } from '../../proto/codec.ts';
 import { writeSnapshot } from '../../server/recovery/snapshots.ts';
 import { StateStore } from '../../state/sqlite/database.ts';
 import { portOf } from '../../state/sqlite/port.ts';
-import { isSpareSecret, RequestRows } from '../../state/tables/request-rows.ts';
+import { RequestRows } from '../../state/tables/request-rows.ts';
 import { UsageIndex } from '../enforcement/rate-limits/usage-index.ts';
 import { RetiringSecret } from './request-secret.ts';
 
@@ -109,7 +109,7 @@ describe('a standalone broker', () => {
   });
 });
 
-describe('a retry of a request that an earlier release stored', () => {
+describe('a retry of a request whose stored digest is keyed', () => {
   const policyText = () => `
 version: 1
 rules: [{id: once, workloads: ["${SETTLE}"], keys: [k], operations: [sign], limits: [{max: 1, per: life, by: key}]}]`;
@@ -132,16 +132,6 @@ rules: [{id: once, workloads: ["${SETTLE}"], keys: [k], operations: [sign], limi
     await Promise.all([first.close(), next.close()]);
     first.remove();
   });
-
-  test('is stored in the keyed form beside an older member, which may get the retry', async () => {
-    const broker = await RepeatFixture.start(policyText, undefined, { value: SECRET, hasOlderMember: true });
-    await broker.createKeys({ k: 'ES256' });
-    await broker.call('Sign', request);
-    expect(Buffer.from(new RequestRows(broker.store).find(SETTLE, request.requestId).digest)).toEqual(keyed);
-    expect(broker.log.uses[0].inputs.request).toBe(keyed.toString('base64url'));
-    await broker.close();
-    broker.remove();
-  });
 });
 
 describe('a cluster', () => {
@@ -161,29 +151,21 @@ describe('a cluster', () => {
     b.cluster.announce();
     await once(a, () => holds(a.cluster.peers()[0]));
   }
-  async function runOlder(a, b) {
-    b.cluster.report('status', () => ({}));
-    await hears(a, b, ({ reports }) => 'status' in reports);
-  }
-  async function upgrade(a, b, logged = NOTHING_LOGGED) {
+  async function retiringAt(a, b, logged = NOTHING_LOGGED) {
     const secret = retiring({ ...b, index: logged });
     await hears(a, b, ({ reports }) => 'keyedDigests' in reports);
     return secret;
   }
   const snapshotHasSecret = () => gunzipSync(all.database.content.snapshot.content).includes(SECRET);
 
-  test('erases the secret from each replica and the snapshot, once every member is upgraded', async () => {
+  test('erases the secret from each replica and the snapshot, once no member holds a keyed digest', async () => {
     const [a, b] = await startBoth(earlierState());
-    const atA = retiring(a);
-    await ticks(atA);
-    expect([atA.hasOlderMember, Buffer.from(secretIn(a))]).toEqual([false, SECRET]);
-    await runOlder(a, b);
     await portOf(RequestRows, b.store).put(KEYED_ROW);
-    await ticks(atA);
-    expect(atA.hasOlderMember).toBe(true);
-    const atB = await upgrade(a, b);
+    await a.cluster.catchUp();
+    const atA = retiring(a);
+    const atB = await retiringAt(a, b);
     await ticks(atA, atB);
-    expect([atA.hasOlderMember, Buffer.from(atA.value), snapshotHasSecret()]).toEqual([false, SECRET, true]);
+    expect([Buffer.from(atA.value), snapshotHasSecret()]).toEqual([SECRET, true]);
 
     await portOf(RequestRows, a.store).prune(DAY + 1);
     await b.cluster.catchUp();
@@ -194,23 +176,21 @@ describe('a cluster', () => {
     await ticks(atB);
     await once(a, () => !snapshotHasSecret());
     expect([atA.value, atB.value, filesWithSecret()]).toEqual([undefined, undefined, []]);
-    // An older release needs one secret that all members share.
-    expect(isSpareSecret(secretIn(a))).toBe(true);
-    expect(secretIn(b)).toEqual(secretIn(a));
+    expect([secretIn(a), secretIn(b)]).toEqual([undefined, undefined]);
   });
 
-  test('waits for an older member that has stopped', async () => {
+  test('waits for a stopped member that never reported its digests', async () => {
     const [a, b] = await startBoth(earlierState());
     await all.stop(b);
     await once(a, () => a.cluster.peers()[0].hasStopped);
     const atA = retiring(a);
     await ticks(atA);
-    expect([atA.hasOlderMember, Buffer.from(secretIn(a))]).toEqual([true, SECRET]);
+    expect(Buffer.from(secretIn(a))).toEqual(SECRET);
   });
 
   test('waits for a member whose log has keyed digests, but only while it runs', async () => {
     const [a, b] = await startBoth(earlierState());
-    await upgrade(a, b, { hasKeyedDigests: () => true });
+    await retiringAt(a, b, { hasKeyedDigests: () => true });
     const atA = retiring(a);
     await ticks(atA);
     expect(atA.value).toBeDefined();
@@ -218,36 +198,5 @@ describe('a cluster', () => {
     await once(a, () => a.cluster.peers()[0].hasStopped);
     await ticks(atA);
     expect(atA.value).toBeUndefined();
-  });
-
-  test("replaces the spare if only another member's log shows that it was used", async () => {
-    const [a, b] = await startBoth(new StateStore(':memory:'));
-    const spare = secretIn(a);
-    let isKeyed = true;
-    const atB = await upgrade(a, b, { hasKeyedDigests: () => isKeyed });
-    const atA = retiring(a);
-    isKeyed = false;
-    await ticks(atB);
-    await hears(a, b, ({ reports }) => reports.keyedDigests === false);
-    await ticks(atA);
-    expect(secretIn(a)).not.toEqual(spare);
-  });
-
-  test('keeps an unused spare, and replaces it after an older member has run', async () => {
-    const [a, b] = await startBoth(new StateStore(':memory:'));
-    const spare = secretIn(a);
-    const atA = retiring(a);
-    const upgraded = b.cluster.report('keyedDigests', () => false);
-    await hears(a, b, ({ reports }) => 'keyedDigests' in reports);
-    await ticks(atA);
-    expect([atA.value, secretIn(a)]).toEqual([undefined, spare]);
-    upgraded[Symbol.dispose]();
-    await runOlder(a, b);
-    await ticks(atA);
-    expect(atA.value).toEqual(spare);
-    await upgrade(a, b);
-    await ticks(atA);
-    expect(atA.value).toBeUndefined();
-    expect(secretIn(a)).not.toEqual(spare);
   });
 });

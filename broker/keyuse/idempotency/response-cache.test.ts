@@ -10,7 +10,7 @@ const NOWHERE = {
   store: { find: async () => undefined, isOvertaken: async () => false },
   writer: { write: async () => undefined },
   logged: { find: () => undefined, entry: async () => undefined },
-  secret: { value: undefined, hasOlderMember: false },
+  secret: { value: undefined },
 };
 
 let cache: ResponseCache;

@@ -74,7 +74,7 @@ export interface RepeatableResult {
 /** Base64url digests of all request fields except the id and `wait_for_approval`. */
 export interface RequestDigests {
   readonly digest: string;
-  /** The form that releases before 0.5.0 store. Set while such digests may exist. */
+  /** The digest keyed with the request secret. Set while stored digests may have that form. */
   readonly keyedDigest?: string | undefined;
 }
 
@@ -138,9 +138,7 @@ export class RetryState implements RequestKey {
 
   /** The digest for the request's row and audit entry. Undefined if neither may hold one. */
   get storedDigest(): string | undefined {
-    if (this.isSecret) return undefined;
-    if (this.#memory.secret.hasOlderMember) return this.keyedDigest ?? this.digest;
-    return this.digest;
+    return this.isSecret ? undefined : this.digest;
   }
 
   get #idBytes(): Buffer {

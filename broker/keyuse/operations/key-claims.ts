@@ -86,11 +86,6 @@ export class KeyClaims {
     if (actsFor(use.caller.identity) !== undefined) {
       throw new Refused(use, denied(), decision, {}, 'a key cannot be claimed on behalf of a subject');
     }
-    try {
-      this.#parts.keyPools.requireSupport();
-    } catch (error) {
-      throw error instanceof Failure ? new Refused(use, error, decision) : error;
-    }
   }
 
   #maySign({ caller, key }: Use): boolean {

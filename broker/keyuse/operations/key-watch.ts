@@ -278,7 +278,7 @@ function cursorOf(keys: readonly WatchedKey[], leftOff: number): string {
       version.id,
       version.state,
       usedFrom,
-      // Added only if set, so that older brokers of a cluster compute the same cursor.
+      // Added only if set, because members of two releases must compute the same cursor.
       ...(key.needs === '' ? [] : [key.needs, key.mayConfirm]),
       ...publicKeys.map(({ kid }) => kid),
     ]),

@@ -3,13 +3,11 @@ import { mkdtempDisposable } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect, it, onTestFinished, vi } from 'vitest';
-import { MemoryCluster, once } from '../../../test/fakes/cluster/memory-cluster.ts';
+import { MemoryCluster } from '../../../test/fakes/cluster/memory-cluster.ts';
 import { scheduleClock } from '../../../test/fakes/key-use/schedule-clock.ts';
 import { expectAlarm } from '../../../test/fakes/monitoring/alarms.ts';
 import { warningsOf } from '../../common/alarms/alarm.ts';
 import { lineAlarms } from '../../server/status/renewal-alarms.ts';
-import { announceCapabilities, membersWithout } from '../../state/capabilities/members.ts';
-import { CAPABILITIES } from '../../state/capabilities/table.ts';
 import { openState } from '../../state/open-state.ts';
 import { LifetimeHistory } from './lifetime-history.ts';
 import { LineMonitor } from './line-monitor.ts';
@@ -172,20 +170,19 @@ it('counts a line as replaced only once the key that was issued for it has renew
 });
 
 it.each(['renews', 'is frozen'])(
-  'stops a rollback only from a dismissal until the line %s',
+  'has the table of dismissals only from a dismissal until the line %s',
   async (event) => {
     const { world, store, monitor, renew } = await open();
-    const obstacles = () => CAPABILITIES['Admin.DismissCertificates'].rollback.uses({ store });
     await renew('a');
     world.day = 5;
-    expect([store.firstUseTables(), obstacles()]).toEqual([[], []]);
+    expect(store.firstUseTables()).toEqual([]);
     await monitor.dismiss(monitor.failing());
-    expect(obstacles()).toEqual([expect.stringContaining(`ca dismiss ${keyOf('a')} --undo`)]);
+    expect(store.firstUseTables()).toEqual(['renewal_dismissal']);
     if (event === 'renews') await renew('a', 1);
     else world.frozen = keyOf('a');
     monitor.pruneDismissals();
     await monitor.close();
-    expect([store.firstUseTables(), obstacles()]).toEqual([[], []]);
+    expect(store.firstUseTables()).toEqual([]);
   },
 );
 
@@ -211,7 +208,7 @@ it('names every stopped line in a few alarms', async () => {
   expect(alarms.slice(5)).toMatchObject([{ summary: 'hosts that have stopped renewing: 8 in all' }]);
 });
 
-it('gives every member the same verdict, and refuses only a dismissal beside an older member', async () => {
+it('gives every member the same verdict, also after a dismissal', async () => {
   await using all = new MemoryCluster(['a', 'b']);
   const [a, b] = await all.startAll();
   const here = await open(a.store);
@@ -223,11 +220,7 @@ it('gives every member the same verdict, and refuses only a dismissal beside an 
   for (const { world } of [here, there]) world.day = 8;
   const expired = there.monitor.failing();
   expect(expired).toMatchObject([{ state: 'expired', renewedAt: START + DAY }]);
-  await expect(here.monitor.dismiss(expired)).rejects.toMatchObject({ reason: 'CONFLICT' });
 
-  announceCapabilities(b.cluster);
-  b.cluster.announce();
-  await once(a, () => membersWithout(a.cluster, 'Admin.DismissCertificates').length === 0);
   await here.monitor.dismiss(expired);
   await b.cluster.catchUp();
   expect(there.monitor.failing()).toEqual([]);

@@ -270,8 +270,6 @@ import type { SuspendKeyVersionRequest as _lastmile_v1_SuspendKeyVersionRequest,
 import type { SuspendKeyVersionResponse as _lastmile_v1_SuspendKeyVersionResponse, SuspendKeyVersionResponse__Output as _lastmile_v1_SuspendKeyVersionResponse__Output } from './lastmile/v1/SuspendKeyVersionResponse.ts';
 import type { SwapModuleRequest as _lastmile_v1_SwapModuleRequest, SwapModuleRequest__Output as _lastmile_v1_SwapModuleRequest__Output } from './lastmile/v1/SwapModuleRequest.ts';
 import type { SwapModuleResponse as _lastmile_v1_SwapModuleResponse, SwapModuleResponse__Output as _lastmile_v1_SwapModuleResponse__Output } from './lastmile/v1/SwapModuleResponse.ts';
-import type { SwitchOverClusterRequest as _lastmile_v1_SwitchOverClusterRequest, SwitchOverClusterRequest__Output as _lastmile_v1_SwitchOverClusterRequest__Output } from './lastmile/v1/SwitchOverClusterRequest.ts';
-import type { SwitchOverClusterResponse as _lastmile_v1_SwitchOverClusterResponse, SwitchOverClusterResponse__Output as _lastmile_v1_SwitchOverClusterResponse__Output } from './lastmile/v1/SwitchOverClusterResponse.ts';
 import type { TailRequest as _lastmile_v1_TailRequest, TailRequest__Output as _lastmile_v1_TailRequest__Output } from './lastmile/v1/TailRequest.ts';
 import type { TailResponse as _lastmile_v1_TailResponse, TailResponse__Output as _lastmile_v1_TailResponse__Output } from './lastmile/v1/TailResponse.ts';
 import type { TakeOffReplicasRequest as _lastmile_v1_TakeOffReplicasRequest, TakeOffReplicasRequest__Output as _lastmile_v1_TakeOffReplicasRequest__Output } from './lastmile/v1/TakeOffReplicasRequest.ts';
@@ -576,8 +574,6 @@ export interface ProtoGrpcType {
       SuspendKeyVersionResponse: MessageTypeDefinition<_lastmile_v1_SuspendKeyVersionResponse, _lastmile_v1_SuspendKeyVersionResponse__Output>
       SwapModuleRequest: MessageTypeDefinition<_lastmile_v1_SwapModuleRequest, _lastmile_v1_SwapModuleRequest__Output>
       SwapModuleResponse: MessageTypeDefinition<_lastmile_v1_SwapModuleResponse, _lastmile_v1_SwapModuleResponse__Output>
-      SwitchOverClusterRequest: MessageTypeDefinition<_lastmile_v1_SwitchOverClusterRequest, _lastmile_v1_SwitchOverClusterRequest__Output>
-      SwitchOverClusterResponse: MessageTypeDefinition<_lastmile_v1_SwitchOverClusterResponse, _lastmile_v1_SwitchOverClusterResponse__Output>
       TailRequest: MessageTypeDefinition<_lastmile_v1_TailRequest, _lastmile_v1_TailRequest__Output>
       TailResponse: MessageTypeDefinition<_lastmile_v1_TailResponse, _lastmile_v1_TailResponse__Output>
       TakeOffReplicasRequest: MessageTypeDefinition<_lastmile_v1_TakeOffReplicasRequest, _lastmile_v1_TakeOffReplicasRequest__Output>

@@ -80,9 +80,9 @@ async function drop(at = Date.now() + DAY): Promise<void> {
   );
 }
 
-async function restart(options = {}): Promise<void> {
+async function restart(): Promise<void> {
   await all.stop(a);
-  a = await all.start('a', { ...options, store: a.store });
+  a = await all.start('a', { store: a.store });
 }
 
 async function restartUntil(problem: string): Promise<void> {
@@ -101,23 +101,23 @@ async function totalsOfB(expiresAt = 0) {
 }
 
 describe.each([
-  ['removed by command', remove, {}],
-  ['dropped from the files before the switch-over', drop, { foundsSwitchedOver: false }],
-])('a member that was %s', (_, leave, options) => {
+  ['removed by command', remove],
+  ['dropped from the files', drop],
+])('a member that was %s', (_, leave) => {
   it('blocks the destruction of a version that it may have encrypted with, unless it is named', async () => {
-    await start(options);
+    await start();
     await leave();
     await expect(check()).rejects.toThrow(/cluster final-log DIR.*--despite-gaps/);
     await expect(check({ without: ['b', 'c'] })).rejects.toThrow('does not lack c');
     await a.destructions.begin({ ...asked, without: ['b'] });
     await all.stop(a);
     all.clock.jump(8 * DAY);
-    a = await all.start('a', { ...options, store: a.store });
+    a = await all.start('a', { store: a.store });
     await once(a, () => a.states('box')[0] === 'destroyed');
   });
 
   it('blocks the destruction of a signing version whatever the options, unless it is compromised', async () => {
-    await start(options);
+    await start();
     await a.lifecycle.change('deactivate', 'jwt', 1);
     await leave();
     for (const more of [{}, { despiteGaps: true }, { without: ['b'] }]) {
@@ -129,12 +129,12 @@ describe.each([
     await check({ key: 'jwt' });
     await a.destructions.begin({ ...asked, key: 'jwt' });
     all.clock.jump(8 * DAY);
-    await restart(options);
+    await restart();
     await once(a, () => a.states('jwt')[0] === 'destroyed');
   });
 
   it('blocks no version that was created later', async () => {
-    await start(options);
+    await start();
     const leftAt = Date.now() + DAY;
     await leave(leftAt);
     const createdAt = (time: number) => ({ createdAt: new Date(time).toISOString() });
@@ -143,7 +143,7 @@ describe.each([
   });
 
   it('may have used a version that was adopted later, but does not delay its retirement', async () => {
-    await start(options);
+    await start();
     const leftAt = Date.now() + DAY;
     await leave(leftAt);
     const adopted = { provenance: 'adopted', createdAt: new Date(leftAt + 1).toISOString() };
@@ -256,12 +256,6 @@ it('refuses a final log that is short, replaces a longer one, or belongs to a me
   await check();
 });
 
-it('writes no record before the switch-over', async () => {
-  await start({ foundsSwitchedOver: false });
-  await drop();
-  await expect(a.formerMembers.record(LOST, [], 0)).rejects.toThrow('cluster switch-over');
-});
-
 it.each([LOST, { ...FINAL, completeSince: '2999-01-01T00:00:00.000Z' }])(
   'a log that is lost wholly or in part ends the waits, but a destruction must still name it (%#)',
   async (log) => {
@@ -363,17 +357,14 @@ describe('a broker that has left its cluster', () => {
     return { former, outstanding: () => uses.outstanding(version('box'), signal) };
   }
 
-  it.each([true, false])(
-    "awaits a peer's log, and then counts it (switched over: %s)",
-    async (foundsSwitchedOver) => {
-      await start({ foundsSwitchedOver });
-      expect(await leave()).toEqual(['b']);
-      const { former, outstanding } = standalone();
-      expect((await outstanding()).uncounted).toEqual([{ origin: 'b', isAwaited: true }]);
-      await former.record(FINAL, await totalsOfB(), 2);
-      expect(await outstanding()).toEqual({ total: 2, byWorkload: expect.anything(), movedElsewhere: 0 });
-    },
-  );
+  it("awaits a peer's log, and then counts it", async () => {
+    await start();
+    expect(await leave()).toEqual(['b']);
+    const { former, outstanding } = standalone();
+    expect((await outstanding()).uncounted).toEqual([{ origin: 'b', isAwaited: true }]);
+    await former.record(FINAL, await totalsOfB(), 2);
+    expect(await outstanding()).toEqual({ total: 2, byWorkload: expect.anything(), movedElsewhere: 0 });
+  });
 
   it("awaits a peer's log although a slow clock dated the departure before the version", async () => {
     await start();
@@ -393,7 +384,7 @@ describe('a broker that has left its cluster', () => {
     expect((await standalone().outstanding()).total).toBe(2);
   });
 
-  it('finds the members that release 0.5.0 forgot in its manifests', async () => {
+  it('finds the members that it did not store in its manifests', async () => {
     await start();
     await drop();
     await leave();

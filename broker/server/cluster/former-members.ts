@@ -3,7 +3,6 @@
 import { z } from 'zod';
 import { namedPeersIn } from '../../audit/query/cluster-members.ts';
 import type { FormerLog, LogQueries } from '../../audit/query/queries.ts';
-import { lastmile } from '../../common/command-hint.ts';
 import { Failure } from '../../common/errors/failure.ts';
 import { LOG_REPORT } from '../../common/log-mark.ts';
 import type { FormerUses } from '../../keys/cluster/former-uses.ts';
@@ -28,7 +27,7 @@ type NamedPeers = Awaited<ReturnType<typeof namedPeersIn>>;
 /** By origin, when this broker's list dropped a member. A broker that joined later has no other way to know. */
 const REPORT = 'dropped';
 const DROPPED = z.record(z.string(), z.string());
-/** The members of a cluster that this broker left under release 0.5.0. Only its manifests still name them. */
+/** The members of a cluster that this broker left without storing them. Only its manifests still name them. */
 const FORGOTTEN_REPORT = 'forgotten';
 const FORGOTTEN = z.array(z.string());
 
@@ -80,13 +79,6 @@ export class FormerMembers implements FormerUses, Disposable {
     const { cluster, store } = this.#options;
     const { origin, size, root } = log;
     await cluster?.catchUp();
-    if (cluster?.isSwitchedOver === false) {
-      throw new Failure(
-        'CONFLICT',
-        `the cluster cannot record a final log before ${lastmile`cluster switch-over --reason '…'`}`,
-        { because: 'not-switched-over' },
-      );
-    }
     const member = (await this.list()).find((one) => one.origin === origin);
     if (member === undefined) {
       throw new Failure('CONFLICT', `${origin} is not a former member of this cluster`, {

@@ -1,6 +1,6 @@
 // @module-tag heavy
 
-/** The switch-over, additions and removals, on three brokers with an in-memory database and real approver signatures. */
+/** Additions and removals, on three brokers with an in-memory database and real approver signatures. */
 
 import { generateKeyPairSync, randomUUID } from 'node:crypto';
 import { afterEach, describe, expect, test } from 'vitest';
@@ -13,7 +13,6 @@ import {
   signing,
 } from '../../../test/fakes/cluster/policy-cluster.ts';
 import { governanceRequirement } from '../../approvals/governed-change.ts';
-import { announceCapabilities } from '../../state/capabilities/members.ts';
 import { callOf, encodeCall } from '../../state/cluster/call.ts';
 import { resendingOf } from '../../state/cluster/lost-calls.ts';
 import { publicKeyOf } from '../../state/cluster/member/roster.ts';
@@ -83,20 +82,6 @@ async function peersOf({ member: { cluster } }: PolicyBroker): Promise<string> {
     .map(({ origin }) => origin)
     .join(' ');
 }
-
-test('the switch-over waits for every member, also a stopped one, and comes before any change', async () => {
-  await start(false, { foundsSwitchedOver: false });
-  await expect(at(a).add(entryOf('d'), undefined, REQUEST)).rejects.toThrow('cluster switch-over');
-  await expect(at(a).remove('c', REQUEST)).rejects.toThrow('cluster switch-over');
-  announceCapabilities(b.member.cluster);
-  await c.stop();
-  await a.until(() => reported(a, 'features')[0] !== undefined);
-  await expect(at(a).switchOver()).rejects.toThrow('upgrade and start c, or');
-  await startBroker(c);
-  announceCapabilities(c.member.cluster);
-  await c.stop();
-  expect([await at(a).switchOver(), await at(b).switchOver()]).toEqual([true, false]);
-});
 
 describe('without governance', () => {
   test("a change is reviewed with the broker's own copy of the policy if the shared text was overwritten", async () => {

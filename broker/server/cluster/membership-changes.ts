@@ -1,4 +1,4 @@
-/** Carries out an administrator's switch-over, and additions and removals of members. */
+/** Carries out an administrator's additions and removals of members. */
 
 import { hash } from 'node:crypto';
 import type {
@@ -13,12 +13,10 @@ import {
 } from '../../approvals/governed-change.ts';
 import { lastmile } from '../../common/command-hint.ts';
 import { Failure } from '../../common/errors/failure.ts';
-import { requireCapability } from '../../state/capabilities/members.ts';
 import type { Member } from '../../state/cluster/member/member.ts';
 import type { StateStore } from '../../state/sqlite/database.ts';
 import { portOf } from '../../state/sqlite/port.ts';
 import type { ApprovalStore } from '../../state/tables/approval-rows.ts';
-import { FormatRows } from '../../state/tables/format-rows.ts';
 import {
   type ListedMember,
   MemberRows,
@@ -59,21 +57,12 @@ export class MembershipChanges implements MembershipControl {
     this.#rows = new MemberRows(options.store);
   }
 
-  async switchOver(): Promise<boolean> {
-    const { member, store } = this.#options;
-    await member.catchUp();
-    if (member.isSwitchedOver) return false;
-    requireCapability(member, 'switch-over');
-    await portOf(FormatRows, store).switchOver();
-    return true;
-  }
-
   async add(
     { origin, publicKey }: ListedMember,
     replaced: string | undefined,
     request: MembershipRequest,
   ): ReturnType<MembershipControl['add']> {
-    await this.#requireSwitchedOver();
+    await this.#options.member.catchUp();
     const replaces = replaced === undefined ? undefined : this.#removalOf(replaced);
     const before = this.#rows.changedAt();
     await this.#change({ action: 'add', origin, publicKey, replaces }, request);
@@ -89,23 +78,12 @@ export class MembershipChanges implements MembershipControl {
   }
 
   async remove(origin: string, request: MembershipRequest): Promise<RemovedMember> {
-    await this.#requireSwitchedOver();
+    await this.#options.member.catchUp();
     const known = this.#options.member.hasRecordedMembers ? this.#rows.all() : this.#options.listed();
     const publicKey = known.find((one) => one.origin === origin)?.publicKey ?? '';
     request.note({ publicKey });
     await this.#change({ ...this.#removalOf(origin), action: 'remove', publicKey }, request);
     return this.#describeRemoved(origin);
-  }
-
-  async #requireSwitchedOver(): Promise<void> {
-    const { member } = this.#options;
-    await member.catchUp();
-    if (member.isSwitchedOver) return;
-    throw new Failure(
-      'CONFLICT',
-      `the cluster has not switched over: upgrade every member and run ${lastmile`cluster switch-over --reason '…'`}, or edit cluster.members on every broker`,
-      { because: 'not-switched-over' },
-    );
   }
 
   /** A removal is final, so a mistyped origin is refused. */

@@ -4,7 +4,6 @@ import { MemoryCluster, type MemoryMember, once } from '../../../test/fakes/clus
 import { expectAlarm } from '../../../test/fakes/monitoring/alarms.ts';
 import { warningsOf } from '../../common/alarms/alarm.ts';
 import { ObjectClaims } from '../../keys/object-claims.ts';
-import { announceCapabilities } from '../../state/capabilities/members.ts';
 import { portOf } from '../../state/sqlite/port.ts';
 import { AbsenceRows } from '../../state/tables/absence-rows.ts';
 import { ApprovalRows } from '../../state/tables/approval-rows.ts';
@@ -41,7 +40,6 @@ beforeEach(async () => {
   all = new MemoryCluster();
   const members = await all.startAll();
   [a, b] = members as [MemoryMember, MemoryMember];
-  announceCapabilities(b.cluster);
   await portOf(ApprovalRows, b.store).insert(APPROVAL, undefined);
   await portOf(BudgetRows, b.store).take(CLAIM);
   await portOf(KeyRows, b.store).insert(keyRow(POOL_KEY, 'active'));
@@ -85,14 +83,6 @@ test.each([
   await repairs().goOnWithout(['c'], isNothingLost);
   await found();
   expect(claims.losses() === before).toBe(isNothingLost);
-});
-
-test('spending pool keys waits for an older member that serves, but not for one that is starting', async () => {
-  const [ofB, ofC] = a.cluster.peers();
-  a.cluster.peers = () => [{ ...ofB, reports: { status: {} } }, ofC];
-  await expect(repairs().goOnWithout(['c'], false)).rejects.toThrow('`claim-key`');
-  a.cluster.peers = () => [{ ...ofB, reports: {} }, ofC];
-  expect(await repairs().goOnWithout(['c'], false)).toMatchObject({ spentPoolKeys: 1 });
 });
 
 test('the status says what continuing would exhaust, changes nothing, and is silent afterwards', async () => {

@@ -5,13 +5,12 @@ import type { Repairs } from '../../api/control/repair-service.ts';
 import { Failure } from '../../common/errors/failure.ts';
 import { messageOf } from '../../common/unknown.ts';
 import { recordLoss } from '../../keys/object-claims.ts';
-import { requireCapability } from '../../state/capabilities/members.ts';
 import type { Cluster, ClusterRepair } from '../../state/cluster/cluster.ts';
 import type { StateStore } from '../../state/sqlite/database.ts';
 import { AbsenceRows, goOnCommand, type UsedWindow } from '../../state/tables/absence-rows.ts';
 import { usedWindowsOf, WindowRows } from '../../state/tables/window-rows.ts';
 import { lifetimeAllowancesOf, loadValidPolicy, planExhaustion } from '../recovery/exhaust.ts';
-import { failedGoOnPreview, goOnPreview, type RateLimitEffect } from '../status/absence-alarms.ts';
+import { failedGoOnPreview, goOnPreview } from '../status/absence-alarms.ts';
 
 interface RepairParts {
   readonly cluster: Cluster & ClusterRepair;
@@ -70,13 +69,6 @@ export function repairsOf({ cluster, store, policyText, onRecordsLost }: RepairP
     return (id) => earlier.has(id);
   }
 
-  /** Checks only the serving members. A lost one's heartbeat may be lost too, and a starting one's lists nothing. */
-  function requirePoolSupport(): void {
-    const peers = () => cluster.peers().filter(({ isLive, reports }) => isLive && 'status' in reports);
-    // The repair is what ends the obstacle, so an old member is the only thing in its way.
-    requireCapability({ peers, isSwitchedOver: cluster.isSwitchedOver, obstacle: undefined }, 'claim-key');
-  }
-
   function plan(policy: LoadedPolicy): ReturnType<typeof planExhaustion> {
     const reasons = {
       ofApprovals: 'the cluster continued without a broker that may have used it',
@@ -87,10 +79,8 @@ export function repairsOf({ cluster, store, policyText, onRecordsLost }: RepairP
     return planExhaustion(store, lifetimeAllowancesOf(policy), reasons, approvalsInDoubt());
   }
 
-  function rateLimitEffect(policy: LoadedPolicy): RateLimitEffect {
-    if (cluster.hold !== undefined) return 'held';
-    if (windowsOf(policy, store).length === 0) return 'none';
-    return cluster.isSwitchedOver ? 'held' : 'forgotten';
+  function holdsRateLimits(policy: LoadedPolicy): boolean {
+    return cluster.hold !== undefined || windowsOf(policy, store).length > 0;
   }
 
   return {
@@ -101,7 +91,7 @@ export function repairsOf({ cluster, store, policyText, onRecordsLost }: RepairP
       }
       try {
         const policy = await activePolicy();
-        return [goOnPreview(cluster.awaited(), plan(policy).usedUp, rateLimitEffect(policy))];
+        return [goOnPreview(cluster.awaited(), plan(policy).usedUp, holdsRateLimits(policy))];
       } catch (error) {
         return [failedGoOnPreview(cluster.awaited(), messageOf(error))];
       }
@@ -114,7 +104,6 @@ export function repairsOf({ cluster, store, policyText, onRecordsLost }: RepairP
         return { voidApprovals: 0, spentRules: [], frozenRules: [] };
       }
       const { calls, usedUp } = plan(policy);
-      if (usedUp.spentPoolKeys !== undefined) requirePoolSupport();
       await cluster.goOnWithout(origins, [...calls, recordLoss()], windowsOf(policy, store));
       onRecordsLost?.();
       return usedUp;

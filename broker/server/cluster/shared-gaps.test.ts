@@ -151,18 +151,4 @@ describe('a cluster', () => {
     }
     expect(new GapRows(store).all()).toEqual([]);
   });
-
-  it('accepts nothing before the switch-over', async () => {
-    setPolicy(false);
-    const audit = await openLog();
-    const cluster = {
-      isSwitchedOver: false,
-      catchUp: async () => undefined,
-      watch: () => new DisposableStack(),
-    };
-    const store = opened.adopt(new StateStore(':memory:'), (one) => one.close());
-    const gaps = new SharedGaps({ cluster, store, audit, votes: all.signers });
-    await expect(accept(audit, {}, gaps)).rejects.toThrow('cluster switch-over');
-    expect(await known(audit)).toEqual([]);
-  });
 });

@@ -7,7 +7,6 @@ import type { AuditLog } from '../../audit/entry/entry.ts';
 import { ACCEPTED_GAP, acceptedGapsIn, contains, copiedGapEntry } from '../../audit/query/accepted-gaps.ts';
 import type { AcceptedGap } from '../../audit/query/queries.ts';
 import type { LogReader } from '../../audit/reader/log-reader.ts';
-import { lastmile } from '../../common/command-hint.ts';
 import { Failure } from '../../common/errors/failure.ts';
 import type { Cluster } from '../../state/cluster/cluster.ts';
 import type { StateStore } from '../../state/sqlite/database.ts';
@@ -18,7 +17,7 @@ import { checkShownApproval, signedApproval } from '../policy/cluster/approval-c
 import { acceptedPolicy, type OwnText } from './membership-approval.ts';
 
 interface SharedGapsOptions {
-  readonly cluster: Pick<Cluster, 'catchUp' | 'isSwitchedOver' | 'watch'>;
+  readonly cluster: Pick<Cluster, 'catchUp' | 'watch'>;
   readonly store: StateStore;
   readonly votes: Pick<ApprovalStore, 'find' | 'votes'>;
   readonly audit: Pick<AuditLog, 'append'> & { readonly reader: Pick<LogReader, 'queries' | 'history'> };
@@ -43,13 +42,6 @@ export class SharedGaps implements GapRecord, Disposable {
   async read(): ReturnType<GapRecord['read']> {
     const { cluster, store } = this.#options;
     await cluster.catchUp();
-    if (!cluster.isSwitchedOver) {
-      throw new Failure(
-        'CONFLICT',
-        `the cluster cannot accept a gap before ${lastmile`cluster switch-over --reason '…'`}`,
-        { because: 'not-switched-over' },
-      );
-    }
     const policy = await acceptedPolicy(store);
     if (policy === undefined) {
       throw new Failure('CONFLICT', 'the cluster has no policy yet', { because: 'policy-unavailable' });

@@ -93,7 +93,7 @@ export async function workerUsers(
     (token) => ofName(token).filter((number) => ofDevice(token).includes(number)),
     ofDevice,
     ofName,
-    // Releases up to 0.5.0 recorded nothing and used the position, so prefer that among the owners of a module's files.
+    // A state without this record used the position, so prefer that among the owners of a module's files.
     async (token, position) => (await moduleOwners(token, uidBase)).filter((number) => number === position),
     (token) => moduleOwners(token, uidBase),
     (_, position) => unused.filter((number) => number === position),

@@ -46,13 +46,10 @@ function holdAlarm(unresolved: readonly Absence[], awaited: readonly string[]): 
   });
 }
 
-/** What `go-on` does about lost uses of rate limits. A cluster can hold the limits only after its switch-over. */
-export type RateLimitEffect = 'none' | 'held' | 'forgotten';
-
 export function goOnPreview(
   awaited: readonly string[],
   usedUp: ReturnType<typeof planExhaustion>['usedUp'],
-  rateLimits: RateLimitEffect,
+  holdsRateLimits: boolean,
 ): Alarm {
   const { spentRules, frozenRules, voidApprovals, spentPoolKeys = 0 } = usedUp;
   const effects: string[] = [];
@@ -64,8 +61,7 @@ export function goOnPreview(
   if (frozenRules.length > 0) effects.push(`freeze the rules with guards (${shown(frozenRules)})`);
   if (voidApprovals > 0) effects.push(`void open approvals (${voidApprovals})`);
   if (spentPoolKeys > 0) effects.push(`spend the unclaimed pool keys (${spentPoolKeys})`);
-  if (rateLimits === 'held') effects.push('keep any rate limits full for up to one period');
-  if (rateLimits === 'forgotten') effects.push('let rate limits admit their lost uses again');
+  if (holdsRateLimits) effects.push('keep any rate limits full for up to one period');
   const effect = effects.join(', and ') || 'exhaust nothing in the active policy';
   const summary = `\`go-on\` would ${effect}`;
   return clusterAlarm('cluster-go-on-preview', {

@@ -14,7 +14,7 @@ const DAY_MS = 86_400_000;
 const MAX_CLIENTS = 10_000;
 
 interface Certificate extends Lifetime {
-  /** Absent in what releases up to 0.6.0 stored. */
+  /** Absent in stored entries that predate this field. */
   readonly keySha256?: string | undefined;
 }
 

@@ -146,22 +146,15 @@ test('the advised `go-on` names every awaited member', async () => {
   await expectRemedy('cluster-awaits-members', alarms, goOn);
 });
 
-test.each([
-  { release: 'this release', reportsAwaited: true },
-  { release: 'release 0.6.0', reportsAwaited: false },
-])(
-  'a broker without a snapshot names every member that $release awaits, and starts after that command',
-  async ({ reportsAwaited }) => {
-    if (!reportsAwaited) a.cluster.report('awaited', () => undefined);
-    await restoreWithoutPeers();
-    all.database.content.snapshot = undefined;
-    const refusal = await all.start('c', { snapshotWaitMs: 0 }).catch((error) => error);
-    for (const step of refusal.remedy) await expectUsableStep(step);
-    await goOn(refusal);
-    c = await all.start('c');
-    await freeze(c);
-  },
-);
+test('a broker without a snapshot names every awaited member, and starts after that command', async () => {
+  await restoreWithoutPeers();
+  all.database.content.snapshot = undefined;
+  const refusal = await all.start('c', { snapshotWaitMs: 0 }).catch((error) => error);
+  for (const step of refusal.remedy) await expectUsableStep(step);
+  await goOn(refusal);
+  c = await all.start('c');
+  await freeze(c);
+});
 
 test('a refusal to start has usable steps, and accepts only the log of this configuration', async () => {
   const reverted = startRefusalOf(new Error('wrapped', { cause: revertedRefusal('reverted') }), '/a b.yaml');

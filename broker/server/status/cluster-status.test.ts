@@ -8,7 +8,6 @@ import { expectAlarm, expectRemedy } from '../../../test/fakes/monitoring/alarms
 import { ruleOf } from '../../../test/fakes/policy/tenant-policy.ts';
 import { needsPerson, warningsOf } from '../../common/alarms/alarm.ts';
 import { withCauses } from '../../common/alarms/causes.ts';
-import { announceCapabilities } from '../../state/capabilities/members.ts';
 import type { Cluster, Peer } from '../../state/cluster/cluster.ts';
 import { freshnessOf } from '../../state/cluster/freshness.ts';
 import { obstacleOf } from '../../state/cluster/obstacle.ts';
@@ -176,19 +175,6 @@ test("reports a removed broker's write and a rejected change of membership for a
   expect([count(0), count(3_600_000)]).toEqual([1, 0]);
 });
 
-test('offers the switch-over only while it is possible, and not as a warning', async () => {
-  await using old = new MemoryCluster(['a', 'b']);
-  const [first, second] = (await old.startAll({ foundsSwitchedOver: false })) as [MemoryMember, MemoryMember];
-  const status = statusOf(first.cluster);
-  expect(status.status().canSwitchOver).toBe(false);
-  announceCapabilities(second.cluster);
-  second.cluster.announce();
-  await once(first, () => status.status().canSwitchOver);
-  expect(warningsOf(status.alarms())).toEqual([]);
-  first.store.switchOver();
-  expect(status.status().canSwitchOver).toBe(false);
-});
-
 test('names the rejected record, and not cluster.grace, if that makes the replica stale', () => {
   const cluster = { viewAgeMs: () => Number.POSITIVE_INFINITY, divergence: 'record 7 is from "d"' };
   expect(graceExceededMessage(freshnessOf(cluster, () => 3_600_000))).toMatch(
@@ -202,15 +188,13 @@ test('the alarm about a stale replica changes at half of cluster.grace', async (
   await expectAlarm('cluster-grace-exceeded', alarms({}, 3_600_001));
 });
 
-test("names the member that a peer's alarm is about, and advises the removal that the cluster supports", async () => {
+test("names the member that a peer's alarm is about, and advises its removal", async () => {
   const silent = [{ isLive: false, silentMs: 7000 }];
-  const recorded = await expectAlarm('cluster-member-silent', alarms({ isSwitchedOver: true }, 0, silent));
+  const recorded = await expectAlarm('cluster-member-silent', alarms({}, 0, silent));
   expect(recorded.remedy.at(-1)).toEqual({
     command: "lastmile cluster remove b --reason '…'",
     when: 'b is permanently gone',
   });
-  const listed = await expectAlarm('cluster-member-silent', alarms({}, 0, silent));
-  expect(listed.remedy.at(-1).setting).toBe('cluster.members');
   const skewed = await expectAlarm('cluster-clocks-differ', alarms({}, 0, [{}, { skewMs: 90_000 }]));
   expect(skewed.about).toEqual(['c']);
 });
@@ -218,7 +202,7 @@ test("names the member that a peer's alarm is about, and advises the removal tha
 test('offers no removal of a member that the database may have silenced', () => {
   const silent = { isLive: false, silentMs: 70_000 };
   const shown = (seen: Partial<Cluster>, peer: Partial<Peer> = silent) => {
-    const found = withCauses(alarms({ isSwitchedOver: true, ...seen }, 0, [peer]));
+    const found = withCauses(alarms(seen, 0, [peer]));
     expect(JSON.stringify(found)).not.toContain('remove');
     return found.map(({ id, cause }) => (cause === undefined ? id : `effect ${id}`));
   };

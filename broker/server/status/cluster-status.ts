@@ -9,7 +9,6 @@ import type { Remedy, Step } from '../../common/alarms/remedy.ts';
 import type { ClusterMetrics } from '../../common/telemetry/metric-table.ts';
 import { VERSION } from '../../common/telemetry/version.ts';
 import type { BrokerStatus } from '../../proto/gen/lastmile/v1/BrokerStatus.ts';
-import { membersWithout } from '../../state/capabilities/members.ts';
 import {
   type Cluster,
   type ClusterRepair,
@@ -32,7 +31,7 @@ import {
 } from './member-alarms.ts';
 
 const REPORT = 'status';
-/** The `problem` of `Cluster.databaseTrouble`. Release 0.8.0 neither sends nor reads it. */
+/** The `problem` of `Cluster.databaseTrouble`. */
 const DATABASE_REPORT = 'databaseTrouble';
 /** A member with a slow database misses heartbeats. It counts as silent only after this long. */
 const SLOW_MEMBER_MS = 60_000;
@@ -40,7 +39,7 @@ const SLOW_MEMBER_MS = 60_000;
 const HANDOVER_MS = 30_000;
 const SHOWN_RULES = 50;
 const IF_LOST: Step = { page: 'docs/runbooks/broker-lost.md', when: 'its host no longer exists' };
-const CATCH_UP: Step = { page: 'docs/runbooks/alerts.md#lastmileviewold' };
+const CATCH_UP: Step = { page: 'docs/runbooks/alerts.md#a-members-replica-is-stale' };
 
 const count = z.int().nonnegative();
 const REPORTED = z.object({
@@ -107,7 +106,6 @@ export class ClusterStatus implements Disposable {
     return {
       brokers: [self, ...cluster.peers().map(peerStatus)],
       durability: cluster.durability ?? '',
-      canSwitchOver: !cluster.isSwitchedOver && membersWithout(cluster, 'switch-over').length === 0,
     };
   }
 
@@ -241,7 +239,7 @@ function peerStatus(peer: Peer) {
 /** @param remedy of this broker's own trouble with the database, if it has one */
 function peerAlarms(cluster: Cluster, remedy: Remedy): Alarm[] {
   return cluster.peers().flatMap((peer) => {
-    if (peer.hasStopped) return peer.silentMs < HANDOVER_MS ? [] : [downMemberAlarm(peer, cluster)];
+    if (peer.hasStopped) return peer.silentMs < HANDOVER_MS ? [] : [downMemberAlarm(peer)];
     if (!peer.isLive) return silenceAlarms(peer, cluster, remedy);
     const found = compactionFailuresOf([peer]).map((failure) => ({
       ...compactionAlarm(peer.origin, failure),
@@ -259,7 +257,7 @@ function databaseTroubleOf({ reports }: Peer): string | undefined {
 /** Blames the member only if nothing suggests that the database has kept its heartbeats out. */
 function silenceAlarms(peer: Peer, cluster: Cluster, remedy: Remedy): Alarm[] {
   const { origin, silentMs } = peer;
-  if (!Number.isFinite(silentMs)) return [downMemberAlarm(peer, cluster)];
+  if (!Number.isFinite(silentMs)) return [downMemberAlarm(peer)];
   if (cluster.databaseTrouble !== undefined) {
     const effect = silencedMemberAlarm(peer, 'its heartbeats go through the same database', remedy);
     return [{ ...effect, follows: [SUSPECTS.database] }];
@@ -270,7 +268,7 @@ function silenceAlarms(peer: Peer, cluster: Cluster, remedy: Remedy): Alarm[] {
   }
   if (silentMs < cluster.excusedSilenceMs) return [];
   const reported = databaseTroubleOf(peer);
-  if (reported === undefined) return [downMemberAlarm(peer, cluster)];
+  if (reported === undefined) return [downMemberAlarm(peer)];
   const blocked = blockedMemberAlarm(origin, reported);
   if (silentMs < SLOW_MEMBER_MS) return [blocked];
   return [silencedMemberAlarm(peer, `it last reported that ${reported}`, [...blocked.remedy, IF_LOST])];

@@ -2,7 +2,7 @@
 
 import type { Alarm } from '../../common/alarms/alarm.ts';
 import { SUSPECTS } from '../../common/alarms/causes.ts';
-import type { Remedy, Step } from '../../common/alarms/remedy.ts';
+import type { Remedy } from '../../common/alarms/remedy.ts';
 import { lastmileLine } from '../../common/command-hint.ts';
 import type { Cluster, Peer } from '../../state/cluster/cluster.ts';
 import { removalStep } from '../../state/cluster/remedies.ts';
@@ -61,10 +61,10 @@ export function isIncidentOpen({ id, about, remedy }: Alarm, cluster: Cluster): 
 }
 
 /** @param peer a member that is not live */
-export function downMemberAlarm({ origin, silentMs, hasStopped }: Peer, cluster: Cluster): Alarm {
+export function downMemberAlarm({ origin, silentMs, hasStopped }: Peer): Alarm {
   const about = [origin];
-  const page = 'docs/runbooks/alerts.md#lastmilepeersilent';
-  const removal = lostMemberStep(origin, cluster);
+  const page = 'docs/runbooks/alerts.md#a-member-is-silent';
+  const removal = removalStep(origin, `${origin} is permanently gone`);
   const remedy: Remedy = [{ page, note: `start ${origin}` }, removal];
   if (!Number.isFinite(silentMs)) {
     const summary = `${origin} is listed, but has never sent a heartbeat`;
@@ -91,16 +91,6 @@ export function downMemberAlarm({ origin, silentMs, hasStopped }: Peer, cluster:
 export function silencedMemberAlarm({ origin, silentMs }: Peer, why: string, remedy: Remedy): Alarm {
   const summary = `${origin} has been silent for ${roughly(silentMs)}: ${why}`;
   return clusterAlarm('cluster-member-silent', { about: [origin], member: origin, summary, remedy });
-}
-
-function lostMemberStep(origin: string, { isSwitchedOver }: Cluster): Step {
-  const when = `${origin} is permanently gone`;
-  if (isSwitchedOver) return removalStep(origin, when);
-  return {
-    setting: 'cluster.members',
-    when,
-    note: 'remove it at every broker, once the cluster does not wait for its records',
-  };
 }
 
 export function blockedMemberAlarm(origin: string, obstacle: string): Alarm {

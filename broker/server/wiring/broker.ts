@@ -427,7 +427,7 @@ async function openKeyUse(
   const sharedUses = new SharedUses(peerQueries, consumers, reader, formerMembers ?? NO_FORMER_MEMBERS);
   const { clock } = enforcement;
   const refusedDecryptions = new RefusedDecryptions({ catalog, reader, clock });
-  const logEvidence = new LogEvidence({ catalog, reader, clock, refusedDecryptions, cluster, peerQueries });
+  const logEvidence = new LogEvidence({ catalog, reader, clock, refusedDecryptions, peerQueries });
   const minDecrypt = await MinDecryptVersions.open(portOf(MinDecryptRows, store), catalog, cluster, writes);
   const certificateStatus = opened.use(new CertificateStatus({ store, cluster, catalog }));
   const members =

@@ -15,7 +15,6 @@ import { RECEIPT_OPERATION, receiptSource } from '../../api/workload/receipts.ts
 import type { Metrics } from '../../common/telemetry/metrics.ts';
 import { ProofVerifier } from '../../identity/proof/proofs.ts';
 import { exactly, type ResponseOf } from '../../proto/message-types.ts';
-import { membersWithout } from '../../state/capabilities/members.ts';
 import { peerAddresses } from '../cluster/control-addresses.ts';
 import { clusterHandlingOf } from '../cluster/replica-wiring.ts';
 import { storedPolicies } from '../policy/reader.ts';
@@ -111,9 +110,6 @@ export function createRouter(
         otherOrigins: () => parts.cluster?.peers().map(({ origin }) => origin) ?? [],
         hasUnsent: () => (parts.cluster?.unsentCount ?? 0) > 0,
         otherAddresses: () => peerAddresses(parts.cluster),
-        peersWithoutKeyFreezes: () => membersWithout(parts.cluster, 'key freezes'),
-        membersWithoutCutOffs: () => membersWithout(parts.cluster, 'cut-off'),
-        clusterObstacle: () => parts.cluster?.obstacle,
         heads: audit.heads,
         generation: () => parts.manifest.current,
         logKeyName: config.audit.key,

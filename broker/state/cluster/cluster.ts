@@ -108,8 +108,6 @@ export interface Cluster {
   readonly isLeader: boolean;
   /** While this is set, the next eligible broker leads instead of this one. */
   declineLeadership(declines: boolean): void;
-  /** True once the cluster may write what releases before 0.5.0 cannot read. */
-  readonly isSwitchedOver: boolean;
   /** True once the journal has the members, after which `cluster.members` is ignored. */
   readonly hasRecordedMembers: boolean;
   /** The latest since this broker started, unless its author has been removed. */
@@ -183,9 +181,9 @@ export type Arrival = 'founds' | 'joins' | 'returns' | 'reuses';
 /** A broker that reports `true` under this name cannot create keys, so it leads only if no other broker can. */
 export const LEADS_LAST_REPORT = 'leads-last';
 
-/** A broker reports its `Cluster.compactionFailure` under this name, as one text. */
+/** `COMPACTION_TROUBLE_REPORT` as one text. Release 0.9.0 ignores that report without this one. */
 export const COMPACTION_REPORT = 'compactionFailure';
-/** The same in two fields. Release 0.7.0 neither sends nor reads it. */
+/** A broker reports its `Cluster.compactionFailure` under this name. */
 export const COMPACTION_TROUBLE_REPORT = 'compactionTrouble';
 
 const TROUBLE = z.object({ problem: z.string(), remedy: z.string() });
@@ -196,7 +194,5 @@ export function compactionFailuresOf(peers: readonly Peer[]): readonly Trouble[]
 }
 
 function compactionFailureOf({ reports }: Peer): Trouble | undefined {
-  const text = reports[COMPACTION_REPORT];
-  if (typeof text !== 'string') return undefined;
-  return TROUBLE.safeParse(reports[COMPACTION_TROUBLE_REPORT]).data ?? { problem: text, remedy: '' };
+  return TROUBLE.safeParse(reports[COMPACTION_TROUBLE_REPORT]).data;
 }

@@ -131,8 +131,6 @@ export interface SnapshotDescriptor {
 export interface SnapshotUpload extends SnapshotDescriptor {
   /** In pieces of at most `PIECE_BYTES`. */
   readonly content: AsyncIterable<Uint8Array>;
-  /** If false, the database keeps the content as the one value that releases before 0.5.0 read. */
-  readonly isSwitchedOver: boolean;
   /** An invalid snapshot, which is replaced whatever version it claims. */
   readonly replaces?: Signed | undefined;
 }

@@ -259,7 +259,6 @@ export const SHARED_PORTS: Readonly<Record<string, SharedPort>> = {
     text: 'local',
     activatedTexts: 'local',
     textsBefore: 'local',
-    // Older releases do not know these two steps, so they are sent only after the switch-over.
     dropTexts: ['spend', 'proceeds'],
     putText: ['change', 'proceeds'],
     change: ['change', widensPolicy],
@@ -268,7 +267,6 @@ export const SHARED_PORTS: Readonly<Record<string, SharedPort>> = {
     // It is idempotent, and founding a cluster must work while the database's standby is missing.
     found: ['restrict', 'proceeds'],
   }),
-  // Older releases do not know this port, so it is written only once every member is upgraded.
   poolClaims: port(PoolClaimRows, {
     find: 'local',
     ofRequest: 'local',
@@ -291,7 +289,6 @@ export const SHARED_PORTS: Readonly<Record<string, SharedPort>> = {
   requests: port(RequestRows, {
     secret: 'local',
     hasKeyedDigests: 'local',
-    // Older releases do not know this step, so it is sent only once every member is upgraded.
     replaceSecret: ['change', 'proceeds'],
     // A stale read is safe, because later writes are conditional on the row being unchanged.
     find: 'local',

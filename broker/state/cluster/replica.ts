@@ -5,7 +5,6 @@ import { StateError, type StateStore } from '../sqlite/database.ts';
 import { createTriggers, dropTriggers } from '../sqlite/shared-triggers.ts';
 import { CertificateRows } from '../tables/certificate-rows.ts';
 import { FormatRows } from '../tables/format-rows.ts';
-import { RequestRows, SPARE_SECRET_BYTES } from '../tables/request-rows.ts';
 import { UnsentCertificateRows } from '../tables/unsent-certificate-rows.ts';
 import { type Call, decodeCall, isCallOf } from './call.ts';
 import { nextRoot, type Position, recordId, type StoredRecord } from './journal.ts';
@@ -41,7 +40,7 @@ export interface Abandonment {
   readonly rewindLocalTables: () => void;
 }
 
-/** Values of `cluster_copy.in_doubt`, beside 0 and 1. Release 0.5.0 reads 3 as 1. */
+/** Values of `cluster_copy.in_doubt`, beside 0 and 1. */
 const AFTER_FAILOVER = 2;
 const AFTER_VACUUM = 3;
 /**
@@ -87,14 +86,8 @@ export class Replica {
 
   /** Makes the current state version 0 of a new cluster. */
   found(name: string): void {
-    this.store.transaction(() => {
-      const requests = new RequestRows(this.store);
-      if (requests.secret() === undefined) requests.replaceSecret(randomBytes(SPARE_SECRET_BYTES));
-      this.beginAt(`${name} ${randomBytes(16).toString('hex')}`, {
-        version: 0,
-        root: randomBytes(32).toString('hex'),
-      });
-    });
+    const start = { version: 0, root: randomBytes(32).toString('hex') };
+    this.store.transaction(() => this.beginAt(`${name} ${randomBytes(16).toString('hex')}`, start));
   }
 
   /** Restarts the local journal here. Call it in a transaction, once the shared tables match the position. */

@@ -65,7 +65,6 @@ export class SnapshotContent implements AsyncDisposable {
 
 interface TakenSnapshot extends Digest {
   readonly position: Position;
-  readonly isSwitchedOver: boolean;
 }
 
 /** Writes a snapshot to `content`. @param file a temporary file, in a directory that other users cannot read */
@@ -80,7 +79,6 @@ export async function takeSnapshot(
   const copy = cleanup.adopt(new StateStore(file), (open) => open.close());
   const replica = new Replica(copy);
   const { position } = replica;
-  const { isSwitchedOver } = copy;
   copy.sql('PRAGMA synchronous = OFF').run();
   for (const table of replica.localTables()) {
     if (table !== 'written_by') copy.sql(`DELETE FROM ${table}`).run();
@@ -90,7 +88,7 @@ export async function takeSnapshot(
   if (hasFreePages) await removeFreePages(file);
   const source = createReadStream(file, { highWaterMark: PIECE_BYTES });
   const digest = await pipeline(source, createGzip(ZLIB_OPTIONS), (gzipped) => content.write(gzipped));
-  return { ...digest, position, isSwitchedOver };
+  return { ...digest, position };
 }
 
 /** Free pages still hold deleted rows. A thread rewrites the file, which would stop the event loop for seconds. */

@@ -2,11 +2,11 @@
 
 export interface Trouble {
   readonly problem: string;
-  /** Composed by a broker. Empty if an older member reported both as one text, which is then all in `problem`. */
+  /** Composed by a broker. */
   readonly remedy: string;
 }
 
-/** Returns the wording for `warnings` and for older members. */
+/** Returns both as one text. */
 export function troubleText({ problem, remedy }: Trouble): string {
-  return remedy === '' ? problem : `${problem}; ${remedy}`;
+  return `${problem}; ${remedy}`;
 }

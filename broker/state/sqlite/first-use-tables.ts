@@ -4,17 +4,20 @@
  * would miss no row.
  */
 
-/** A table's position is a part of the schema number. Append new ones, and never edit, move or remove a released one. */
+/**
+ * A table's position is a part of the schema number. Append new ones, and never move, remove or redefine a released one.
+ * A table names its `capability` for as long as the previous release lacks the table.
+ */
 export const FIRST_USE_TABLES = {
   key_accepted_read: {
-    capability: 'accept-reads',
+    capability: undefined,
     sql: `CREATE TABLE key_accepted_read (
       key TEXT NOT NULL, version INTEGER NOT NULL, scheduled_at TEXT NOT NULL, origin TEXT NOT NULL,
       leaf INTEGER NOT NULL, PRIMARY KEY (key, version, origin)
     ) STRICT;`,
   },
   renewal_dismissal: {
-    capability: 'Admin.DismissCertificates',
+    capability: undefined,
     sql: `CREATE TABLE renewal_dismissal (
       workload TEXT NOT NULL, first_key TEXT NOT NULL, renewed_at INTEGER NOT NULL, replaced_by TEXT NOT NULL,
       PRIMARY KEY (workload, first_key)
@@ -23,6 +26,6 @@ export const FIRST_USE_TABLES = {
 } as const;
 
 export type FirstUseTable = keyof typeof FIRST_USE_TABLES;
-export type CapabilityWithTable = (typeof FIRST_USE_TABLES)[FirstUseTable]['capability'];
+export type CapabilityWithTable = NonNullable<(typeof FIRST_USE_TABLES)[FirstUseTable]['capability']>;
 
 export const FIRST_USE_TABLE_NAMES = Object.keys(FIRST_USE_TABLES) as readonly FirstUseTable[];

@@ -27,7 +27,7 @@ interface Separation {
 /**
  * Their origins stay in `cluster_origin`, and their final logs stay too. A cluster that is founded from this state
  * shares those tables, so all its brokers know them as former members. The departures are kept with the totals of
- * earlier logs, in the last `restore` row, where release 0.5.0 ignores them.
+ * earlier logs, in the last `restore` row.
  */
 export class EarlierMemberRows {
   readonly #store: StateStore;
@@ -42,7 +42,7 @@ export class EarlierMemberRows {
     return new Map(rows.map((row) => [String(row['origin']), Number(row['number'])]));
   }
 
-  /** Adds a member that only the audit log names, because release 0.5.0 forgot it. For a standalone state. */
+  /** Adds a member that only the audit log names, because the state left its cluster without storing it. For a standalone state. */
   add(origin: string): void {
     this.#store.sql('INSERT OR IGNORE INTO cluster_origin VALUES (?, 1)').run(origin);
   }

@@ -1,4 +1,4 @@
-/** Switches a cluster over to the records, tables and snapshots that releases before 0.5.0 cannot read. */
+/** Applies the switch-over: the journal record that adds the tables of switched-schema.ts to a cluster that lacks them. */
 
 import type { StateStore } from '../sqlite/database.ts';
 
@@ -9,7 +9,7 @@ export class FormatRows {
     this.#store = store;
   }
 
-  /** Idempotent. The sender must have checked that every member supports it. */
+  /** Idempotent, because each member that finds the tables missing sends the record. */
   switchOver(): void {
     this.#store.switchOver();
   }

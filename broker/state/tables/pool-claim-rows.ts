@@ -1,8 +1,7 @@
 /**
  * Stores who has claimed which pool key. A row is never deleted, so no key is handed out twice.
  *
- * The rows live in `guard_value`, under two histories that no guard can have. The schema thus stays that of 0.4.0,
- * which keeps the rows through a rollback and in its snapshots, and never reads them.
+ * The rows live in `guard_value`, under two histories that no guard can have.
  */
 
 import { isPoolKeyName } from '../../../policy/names/pool-key-name.ts';

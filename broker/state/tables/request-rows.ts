@@ -10,14 +10,8 @@ const RETENTION_MS = 86_400_000;
 const MAX_ROWS = 100_000;
 const MAX_ROWS_PER_SUBJECT = 20_000;
 
-/** The length of the request digests that releases before 0.5.0 store, keyed with the secret. Later ones are longer. */
+/** The length of a request digest that is keyed with the secret. Unkeyed ones are longer. */
 export const KEYED_DIGEST_BYTES = 32;
-/** The length of a secret that is kept only so that such a release can join the cluster. Their own have 32 bytes. */
-export const SPARE_SECRET_BYTES = 48;
-
-export function isSpareSecret(secret: Uint8Array): boolean {
-  return secret.length === SPARE_SECRET_BYTES;
-}
 
 export interface RequestRow {
   readonly subject: string;
@@ -52,12 +46,15 @@ export class RequestRows {
     this.#store = store;
   }
 
-  /** The key of earlier releases' request digests. Undefined once a standalone broker has erased it. */
+  /** The key of keyed request digests. Undefined once it is erased. */
   secret(): Uint8Array | undefined {
     return this.#store.sql('SELECT secret FROM request_secret').get()?.['secret'] as Uint8Array | undefined;
   }
 
-  /** Erases the secret, and stores `spare` if given. The old value stays in the write-ahead log until a checkpoint. */
+  /**
+   * Erases the secret. The old value stays in the write-ahead log until a checkpoint.
+   * @param spare a replacement, which stored journal records may have
+   */
   replaceSecret(spare: Uint8Array | null): void {
     this.#store.transaction(() => {
       this.#store.sql('DELETE FROM request_secret').run();

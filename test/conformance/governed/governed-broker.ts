@@ -80,7 +80,6 @@ export class GovernedBroker implements AsyncDisposable {
       this.#router.opened(i + 1, { peer, identity: { ...identity, credential } });
     }
     await this.admin('CreateKey', { key: 'lastmile/log', algorithms: ['Ed25519'], tokens: ['a'] });
-    if (isCluster) await this.admin('SwitchOverCluster');
   }
 
   async #configure(isCluster: boolean): Promise<string> {

@@ -217,7 +217,7 @@ export const ROWS: Record<string, Row> = {
 
 /** The methods that can grant something, but for which no policy can require an approval. */
 export const UNGOVERNED = [
-  ...['TakeOffReplicas', 'RetireKeyVersions', 'Unfreeze', 'SwitchOverCluster', 'RecordFinalLog'],
+  ...['TakeOffReplicas', 'RetireKeyVersions', 'Unfreeze', 'RecordFinalLog'],
   ...['ResumeRotation', 'RollBackRotation', 'ConfirmRotation', 'ResumeRotationPlan'],
   ...['UnblockToken', 'AcceptToken', 'UndrainToken', 'ChangePin', 'ReleaseLogins', 'ReadmitToken'],
   ...['ReloadPolicy', 'ProposePolicy', 'AbortPolicyStage'],

@@ -18,11 +18,11 @@ export function signed(text: string, origin = 'a'): Signed {
   return { origin, body: Buffer.from(text), signature: Buffer.alloc(64, text) };
 }
 
-export function upload(version: number, content: Uint8Array, isSwitchedOver = true): SnapshotUpload {
+export function upload(version: number, content: Uint8Array): SnapshotUpload {
   async function* pieces(): AsyncIterable<Uint8Array> {
     for (let at = 0; at < content.length; at += PIECE_BYTES) yield content.subarray(at, at + PIECE_BYTES);
   }
-  return { version, statement: signed(`snapshot ${version}`), content: pieces(), isSwitchedOver };
+  return { version, statement: signed(`snapshot ${version}`), content: pieces() };
 }
 
 export async function download(journal: Journal, statement: Signed): Promise<Buffer> {
@@ -194,15 +194,12 @@ export function describeJournal(name: string, empty: () => Promise<() => Journal
       expect((await other.poll(3)).head).toEqual(before.head);
     });
 
-    describe.each([
-      ['before', false],
-      ['after', true],
-    ])('a snapshot from %s the switch-over', (_, isSwitchedOver) => {
+    describe('a snapshot', () => {
       const large = randomBytes(2 * PIECE_BYTES + 5);
 
       test('is read in pieces to its end, although it is replaced meanwhile', async () => {
         const [one, other] = await two();
-        const first = upload(1, large, isSwitchedOver);
+        const first = upload(1, large);
         await one.putSnapshot(first);
         const pieces: Uint8Array[] = [];
         for await (const piece of other.readSnapshot(first.statement)) {
@@ -216,24 +213,24 @@ export function describeJournal(name: string, empty: () => Promise<() => Journal
 
       test('changes nothing if its upload is interrupted', async () => {
         const [one, other] = await two();
-        const first = upload(1, Buffer.from('first'), isSwitchedOver);
+        const first = upload(1, Buffer.from('first'));
         await one.putSnapshot(first);
         async function* failing(): AsyncIterable<Uint8Array> {
           yield large.subarray(0, PIECE_BYTES);
           throw new Error('the disk has failed');
         }
-        const second = { ...upload(2, large, isSwitchedOver), content: failing() };
+        const second = { ...upload(2, large), content: failing() };
         await expect(one.putSnapshot(second)).rejects.toThrow('the disk has failed');
         expect(String(await download(other, first.statement))).toBe('first');
       });
 
       test('replaces a higher version only if it names that snapshot as invalid', async () => {
         const [one, other] = await two();
-        const invalid = upload(9, large, isSwitchedOver);
+        const invalid = upload(9, large);
         await one.putSnapshot(invalid);
-        await other.putSnapshot({ ...upload(1, large, isSwitchedOver), replaces: A });
+        await other.putSnapshot({ ...upload(1, large), replaces: A });
         expect((await one.poll(0)).snapshot?.version).toBe(9);
-        const valid = upload(1, Buffer.from('valid'), isSwitchedOver);
+        const valid = upload(1, Buffer.from('valid'));
         await other.putSnapshot({ ...valid, replaces: invalid.statement });
         expect(String(await download(one, valid.statement))).toBe('valid');
       });

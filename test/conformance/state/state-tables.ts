@@ -319,7 +319,7 @@ export const STATE_TABLES: Readonly<Record<string, Readonly<Record<string, Colum
   },
   request_secret: {
     one: key,
-    secret: harmless('recognises retries of requests of earlier releases: if missing, they are refused'),
+    secret: harmless('recognises retries of requests with keyed digests: if missing, they are refused'),
   },
   signed_tree: {
     origin: key,

@@ -8,7 +8,7 @@
  */
 
 import { execFile } from 'node:child_process';
-import { cp, readFile, rm, writeFile } from 'node:fs/promises';
+import { cp, rm, writeFile } from 'node:fs/promises';
 import { dirname, join, relative } from 'node:path';
 import { promisify } from 'node:util';
 import type { Document } from 'yaml';
@@ -27,7 +27,7 @@ const LATER_START_LIMIT_MS = 180_000;
 export interface ClusterSettings {
   /** Default: 3. Each takes some seconds. */
   readonly brokers?: number;
-  /** Each broker's entry point. Default: this build's. An old release cannot join a cluster that this build founded. */
+  /** Each broker's entry point. Default: this build's. */
   readonly programs?: readonly string[];
   readonly standby?: Standby;
   /** Uses this server instead of starting one. The caller stops it. */
@@ -136,7 +136,6 @@ export async function startCluster(settings: ClusterSettings = {}): Promise<Runn
   const founder = await startInstance({
     program: settings.programs?.[0],
     prepare: async (directory) => {
-      if (settings.programs !== undefined) await removeLaterMethods(directory);
       await settings.prepare?.(directory);
       const direct = settings.isDirect === true ? postgres.servers.map(({ port }) => port) : undefined;
       brokers = await layOut(directory, paths, settings, direct);
@@ -222,11 +221,4 @@ async function layOut(
     });
   for (const { directory } of brokers) await fixPorts(directory);
   return brokers;
-}
-
-/** Releases before 0.5.0 cannot load a policy that names these methods of the auditors' role. */
-async function removeLaterMethods(directory: string): Promise<void> {
-  const file = join(directory, 'policy.yaml');
-  const policy = await readFile(file, 'utf8');
-  await writeFile(file, policy.replace(/^ +- (Admin\.ListBudgets|Approvals\.List)\n/gm, ''));
 }

@@ -78,8 +78,6 @@ export async function cutOff(broker: MemoryMember, isCut = true): Promise<void> 
 
 async function openKeys(member: MemoryMember, all: Pick<KeysCluster, 'token' | 'clock'>) {
   const { cluster } = member;
-  // Tests announce the other capabilities when they need them.
-  cluster.report('features', () => ['destruction-holds']);
   const store: StateStore = member.store;
   const opened = new AsyncDisposableStack();
   const token = all.token.seenByAnother();

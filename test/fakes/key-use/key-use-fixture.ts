@@ -297,7 +297,7 @@ export function requestsIn(store: StateStore): KeyUseOptions['requests'] {
     store: asPort(new RequestRows(store)),
     writer: new SqliteWriter(store),
     logged: { find: () => undefined, entry: async () => undefined },
-    secret: { value: undefined, hasOlderMember: false },
+    secret: { value: undefined },
   };
 }
 

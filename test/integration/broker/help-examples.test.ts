@@ -49,7 +49,6 @@ const ELSEWHERE: Readonly<Record<string, string>> = {
   'cluster found': 'needs a Kubernetes overlay',
   'cluster add': 'needs a cluster',
   'cluster remove': 'needs a cluster',
-  'cluster switch-over': 'needs a cluster',
   'cluster final-log': 'needs a cluster',
   'cluster go-on': 'needs a cluster',
   'cluster rewrite-journal': 'needs a cluster',

@@ -24,7 +24,6 @@ async function found(world: World, host: Host): Promise<void> {
   world.snapshots.clear();
   host.cluster = { members: [{ origin: host.origin, public_key: await clusterKey(world, host) }] };
   await world.start(host);
-  await world.change(host, 'cluster switch-over');
 }
 
 export async function addMember(world: World, at: Host): Promise<boolean> {

@@ -1,7 +1,7 @@
 /** Runs the journal's conformance suite on real PostgreSQL servers, plus the faults that only they can cause. */
 
 import { execFileSync } from 'node:child_process';
-import { hash, randomBytes } from 'node:crypto';
+import { randomBytes } from 'node:crypto';
 import { chownSync, readFileSync, statSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import pg from 'pg';
@@ -49,16 +49,16 @@ describeJournal('PostgreSQL', async () => () => journalOn(postgres));
 describe('a stored snapshot', () => {
   const content = randomBytes(2 * PIECE_BYTES);
 
-  async function expectOneValue(): Promise<void> {
-    const [row] = await postgres.primary.query(
-      "SELECT encode(sha256(content), 'hex') AS hash, to_regclass('lastmile.snapshot_piece') AS pieces FROM lastmile.snapshot",
-    );
-    expect(row).toEqual({ hash: hash('sha256', content), pieces: null });
-  }
-
-  test('is one value before the switch-over, which adds no table', async () => {
-    await journalOn(postgres).putSnapshot(upload(1, content, false));
-    await expectOneValue();
+  test('is read from the one value of a snapshot from before the switch-over, and replaces it', async () => {
+    const journal = journalOn(postgres);
+    const old = upload(1, content);
+    await journal.putSnapshot(old);
+    await postgres.primary.query(`DROP TABLE lastmile.snapshot_piece;
+      UPDATE lastmile.snapshot SET content = decode('${content.toString('hex')}', 'hex')`);
+    expect((await download(journal, old.statement)).equals(content)).toBe(true);
+    const next = upload(2, Buffer.from('next'));
+    await journal.putSnapshot(next);
+    expect(String(await download(journal, next.statement))).toBe('next');
   });
 
   test('keeps only the pieces of the newest of several concurrent uploads', async () => {
@@ -74,12 +74,9 @@ describe('a stored snapshot', () => {
 describe('the schema', () => {
   const adding = { sql: 'CREATE TABLE lastmile.more (one int);', serves: 1 };
 
-  test.each([
-    ['before', false],
-    ['after', true],
-  ])('needs no DDL once it exists, %s the switch-over', async (_, isSwitchedOver) => {
+  test('needs no DDL once it exists', async () => {
     const content = randomBytes(2 * PIECE_BYTES);
-    await journalOn(postgres).putSnapshot(upload(0, content, isSwitchedOver));
+    await journalOn(postgres).putSnapshot(upload(0, content));
     await postgres.primary.query(`
       CREATE FUNCTION public.no_ddl() RETURNS event_trigger LANGUAGE plpgsql AS $$ BEGIN RAISE 'no DDL'; END $$;
       CREATE EVENT TRIGGER no_ddl ON ddl_command_start WHEN TAG IN ('CREATE TABLE') EXECUTE FUNCTION public.no_ddl()`);
@@ -93,7 +90,7 @@ describe('the schema', () => {
     await found(journal);
     await append(journal, [signed('one')]);
     await journal.beat(signed('beat'), true);
-    const next = upload(1, content, isSwitchedOver);
+    const next = upload(1, content);
     await journal.putSnapshot(next);
     await journal.prune(1);
     expect((await download(journal, next.statement)).equals(content)).toBe(true);

@@ -11,12 +11,10 @@ import type { MembershipControl } from './membership-service.ts';
 
 const KEY = Buffer.alloc(32).toString('base64');
 const REQUESTS = {
-  SwitchOverCluster: { reason: 'CHG-1' },
   AddClusterMember: { origin: 'd', publicKey: KEY, replaces: 'c', reason: 'CHG-1' },
   RemoveClusterMember: { origin: 'c', reason: 'CHG-1' },
 };
 const membership: MembershipControl = {
-  switchOver: async () => true,
   add: async (member) => ({ members: [member], addedAt: 7, removed: undefined }),
   remove: async (origin) => ({ origin, addedMembers: [], isAwaited: false }),
 };

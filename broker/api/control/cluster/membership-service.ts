@@ -1,4 +1,4 @@
-/** Implements the Admin RPCs that switch a cluster over and change its members. */
+/** Implements the Admin RPCs that change a cluster's members. */
 
 import type { z } from 'zod';
 import type { AddAuditDetail } from '../../../audit/entry/audited-change.ts';
@@ -24,8 +24,6 @@ export interface RemovedMember {
 
 /** Each method is idempotent. @throws Failure CONFLICT, APPROVAL_REQUIRED, STATE_UNAVAILABLE */
 export interface MembershipControl {
-  /** Returns false if the cluster had already switched over. */
-  switchOver(): Promise<boolean>;
   add(
     member: ListedMember,
     replaced: string | undefined,
@@ -53,16 +51,6 @@ export function serveMembership(
     }
     return membership;
   };
-
-  serve('Admin', 'SwitchOverCluster', async ({ reason }, permission) => {
-    const cluster = requireCluster(reason);
-    const { value, leafIndex } = await change(permission, { why: truncateForAudit(reason) }, async (note) => {
-      const isChanged = await cluster.switchOver();
-      note({ isChanged });
-      return isChanged;
-    });
-    return { isChanged: value, log: position(leafIndex) };
-  });
 
   serve('Admin', 'AddClusterMember', async ({ origin, publicKey, replaces, reason }, permission) => {
     const cluster = requireCluster(reason);

@@ -238,14 +238,6 @@ it('DestroyKeyVersion needs `despite_gaps` after a restore, and has approvers si
   await destructions.close();
 });
 
-it('GetOutstanding says that a member of an older release reports no gaps', async () => {
-  await encrypted(BOX, 'A256GCM', 0);
-  const logEvidence = { of: async () => ({ gaps: [], tooOld: ['b'], readHistory: { logs: [], gaps: [] } }) };
-  const services = operatorServicesOf(fixture, { reader, logEvidence });
-  const { unseen } = await callAdmin(services, 'GetOutstanding', { key: BOX, version: 1 });
-  expect(unseen).toMatch(/^upgrade b/);
-});
-
 it('DestroyKeyVersion has approvers sign the last read, so that a later one needs a new approval', async () => {
   logged.clock.jump(Date.now() + 30_000 - logged.clock.now());
   await fixture.create(BOX, 'RSA-OAEP-256');

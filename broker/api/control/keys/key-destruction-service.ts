@@ -9,7 +9,7 @@ import {
   sharingReason,
   undercountReason,
 } from '../../../keys/consumers/outstanding-ciphertexts.ts';
-import { reasonsOf, upgradeAdvice } from '../../../keys/destruction/data-loss.ts';
+import { reasonsOf } from '../../../keys/destruction/data-loss.ts';
 import { destroyCommand } from '../../../keys/destruction/destroy-command.ts';
 import type { Destructions } from '../../../keys/destruction/destructions.ts';
 import type { Read } from '../../../keys/destruction/read-search.ts';
@@ -50,14 +50,13 @@ export function serveKeyDestruction(
       exposedDataKeys,
       ...describeReads(counted.reads),
     };
-    const { uncounted = [], gaps, tooOld } = counted;
+    const { uncounted = [], gaps } = counted;
     if (gaps.length > 0) {
       const uncountedMembers = uncounted.map(({ origin }) => origin);
       return { ...counts, unseen: reasonsOf(gaps), historyIncomplete: true, uncountedMembers };
     }
     const command = destroyCommand(`${version.name}@${version.version}`, { abandoned: counted.total });
     const caveat = sharingReason(counted, command) || undercountReason(version) || unseen;
-    if (caveat === '' && tooOld.length > 0) return { ...counts, unseen: upgradeAdvice(tooOld) };
     return { ...counts, unseen: caveat };
   });
 
@@ -151,12 +150,6 @@ async function exposureOf(
   const subject = { name, version, isRsa: spec.type === 'rsa' };
   const here = await exposedDataKeysOf(reader, subject, signal);
   const elsewhere = await sharedUses.exposedAtPeers(subject, signal);
-  if (elsewhere === undefined) {
-    return {
-      exposedDataKeys: here,
-      unseen: 'a broker before 0.5.0 cannot count the data keys that it only rewrapped',
-    };
-  }
   // Nothing can have been rewrapped before the next version existed.
   const next = catalog.versions(name).find((one) => one.version > version);
   const gaps = next === undefined ? [] : await reader.history.gaps({ since: earliestUse(next) });

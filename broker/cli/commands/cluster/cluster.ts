@@ -21,7 +21,6 @@ import { rejectUnusedOptions } from '../../shared/unused-options.ts';
 import { addFinalLog } from './final-log.ts';
 import { addFound } from './found.ts';
 import { addAddMember, addRemoveMember, memberEntry } from './members.ts';
-import { addSwitchOver } from './switch-over.ts';
 
 interface Decision {
   readonly reason: string;
@@ -37,7 +36,6 @@ export function addCluster(program: Command, context: CliContext): void {
   addFound(cluster, context);
   addAddMember(cluster, context);
   addRemoveMember(cluster, context);
-  addSwitchOver(cluster, context);
   addFinalLog(cluster, context);
   addGoOn(cluster, context);
   addRewriteJournal(cluster, context);

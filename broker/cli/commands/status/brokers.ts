@@ -1,6 +1,5 @@
 /** Formats the cluster section of `lastmile status`, and the table of brokers for `--all`. */
 
-import { lastmile } from '../../../common/command-hint.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import type { BrokerStatus__Output } from '../../../proto/gen/lastmile/v1/BrokerStatus.ts';
 import type { GetStatusResponse__Output as Status } from '../../../proto/gen/lastmile/v1/GetStatusResponse.ts';
@@ -17,8 +16,6 @@ const DURABILITY: Readonly<Record<string, string>> = {
   'standby-away': 'waiting for its standby',
 };
 
-const SWITCH_OVER_HINT = `every member is upgraded: once you need no rollback, run ${lastmile`cluster switch-over --reason '…'`}`;
-
 const seconds = (milliseconds: number): string => `${(milliseconds / 1000).toFixed(1)} s`;
 const isServing = ({ state }: BrokerStatus__Output): boolean => state === 'serving';
 
@@ -26,25 +23,24 @@ function viewAge(broker: BrokerStatus__Output): string {
   return Object.hasOwn(broker, 'viewAgeMs') ? seconds(Number(broker.viewAgeMs)) : 'unknown';
 }
 
-export function clusterText({ brokers, durability, canSwitchOver }: Status): readonly string[] {
+export function clusterText({ brokers, durability }: Status): readonly string[] {
   const [own] = brokers;
   if (own === undefined) return [];
   return [
     `${brokers.filter(isServing).length} of ${brokers.length} brokers are known to be serving`,
     `local replica: version ${own.viewVersion}, age ${viewAge(own)}`,
     `database: ${DURABILITY[durability] ?? durability}${own.obstacle === '' ? '' : ', as last seen'}`,
-    ...(canSwitchOver ? [SWITCH_OVER_HINT] : []),
   ];
 }
 
 export function allBrokersAnswer(status: Status): Answer {
-  const { brokers, durability, canSwitchOver } = status;
+  const { brokers, durability } = status;
   const alarms = alarmsIn(status);
   // Programs expect only these texts under `warnings`. `alarms` and the text output have every alarm.
   const warnings = status.warnings.filter((warning) => warning.startsWith('cluster: '));
   return {
     text: () => allText(status),
-    json: { warnings, alarms, durability, brokers, canSwitchOver },
+    json: { warnings, alarms, durability, brokers },
     verdict() {
       const others = brokers.filter((broker) => !isServing(broker));
       if (others.length === 0) return;

@@ -51,12 +51,6 @@ export const KEY_ALARMS = {
     cause: 'A rotation, a destruction or a retirement cannot change the state.',
     ends: 'Repair the database, or start the member that is absent since a failover.',
   },
-  'key-change-awaits-upgrade': {
-    severity: 'warning',
-    about: 'key versions',
-    cause: 'A destruction needs evidence that a member of an older release cannot give.',
-    ends: 'Upgrade that member.',
-  },
   'key-change-awaits-final-log': {
     severity: 'warning',
     about: 'keys, or the versions to destroy',

@@ -168,7 +168,7 @@ function extensionsOf(plan: CertificatePlan): Extensions {
     found.push(extension('2.5.29.31', false, new CRLDistributionPoints([point])));
   }
   if (plan.origin !== undefined) {
-    // Not critical, so that older brokers and other verifiers accept the certificate.
+    // Not critical, so that other verifiers accept the certificate.
     const extnValue = new OctetString(copy(tagged(UTF8_STRING, Buffer.from(plan.origin))));
     found.push(new Extension({ extnID: ORIGIN_OID, critical: false, extnValue }));
   }

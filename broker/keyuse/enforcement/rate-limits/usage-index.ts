@@ -232,7 +232,7 @@ export class UsageIndex implements UsageHistory {
         };
   }
 
-  /** True if an indexed request has a digest in the keyed form of earlier releases. */
+  /** True if an indexed request has a digest that is keyed with the request secret. */
   hasKeyedDigests(): boolean {
     const search = this.#db.prepare(
       'SELECT 1 FROM request WHERE lasting = ? AND length(digest) = ? ORDER BY until LIMIT 1',

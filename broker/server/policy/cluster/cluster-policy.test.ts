@@ -5,6 +5,7 @@ import { join } from 'node:path';
 import { describe, expect, it, onTestFinished, vi } from 'vitest';
 import { Person } from '../../../../test/fakes/approvals/approval-fixture.ts';
 import { hashOf } from '../../../../test/fakes/approvals/governance-fixture.ts';
+import { addCapability } from '../../../../test/fakes/cluster/example-capability.ts';
 import {
   APPROVERS,
   OPERATOR,
@@ -30,61 +31,16 @@ const has = (broker: PolicyBroker, text: string) => broker.until(() => broker.ha
 const isTroubled = ({ policy }: PolicyBroker) => warningsOf(policy.alarms()).length > 0;
 
 describe('the policy of a cluster', () => {
-  const withSetting = (setting: object) =>
-    JSON.stringify({ ...JSON.parse(ONE), keys: [{ id: 'old', keys: ['k'], ...setting }] });
-
-  it.each([{ retire: { after: '30d' } }, { rotation: { spread: false } }])(
-    'refuses %j while an older broker runs',
-    async (setting) => {
-      await using all = new PolicyCluster(ONE);
-      const [a, b] = all.brokers;
-      await all.start([a, b]);
-      b.member.cluster.report('status', () => ({}));
-      b.member.cluster.announce();
-      await a.until(() => a.member.cluster.peers().some(({ reports }) => 'status' in reports));
-      await expect(a.activate(withSetting(setting))).rejects.toThrow('upgrade all brokers first');
-    },
-  );
-
-  const quorum = {
-    all: [
-      { approvals: 1, of: 'security' },
-      { approvals: 1, of: 'leads' },
-    ],
-    within: '1h',
-  };
-  const withTerms = (ofRule: object, ofPolicy: object = {}) => {
+  const hourly = (max: number) => {
     const policy = JSON.parse(ONE);
-    const groups = { security: ['anna'], leads: ['ben'] };
-    return JSON.stringify({ ...policy, groups, rules: [{ ...policy.rules[0], ...ofRule }], ...ofPolicy });
+    const limits = [{ max, per: '1h', by: 'key' }];
+    return JSON.stringify({ ...policy, rules: [{ ...policy.rules[0], limits }] });
   };
-  const profile = { id: 'p', issuer: 'self', validity: { max: '1d' }, keyUsage: ['digitalSignature'] };
-  const limits = { shared: { max: 1, per: '1h', by: 'key' } };
+  const inPolicy = ({ rules }) => rules.some(({ dynamic }) => dynamic?.limits.length > 0);
 
-  it.each([
-    ['quorum.all', withTerms({ quorum })],
-    ['quorum.all', withTerms({}, { governance: quorum })],
-    ['quorum.all', withTerms({}, { lifecycle: [{ id: 'keys', methods: ['Admin.CreateKey'], quorum }] })],
-    ['limits.zone', withTerms({ limits: [{ max: 1, per: 'month', zone: 'UTC', by: 'key' }] })],
-    ['networks', withTerms({ networks: ['10.0.0.0/8'] })],
-    ['emergency', withTerms({ emergency: true })],
-    ['except-emergency', withTerms({ effect: 'deny', 'except-emergency': true })],
-    ['operations: [all]', withTerms({ effect: 'deny', operations: ['all'] })],
-    ['mlDsaIssuer', withTerms({}, { certificateProfiles: [{ ...profile, mlDsaIssuer: true }] })],
-    ['mlDsaSubjects', withTerms({}, { certificateProfiles: [{ ...profile, mlDsaSubjects: false }] })],
-    ['named limits', withTerms({ limits: ['shared'] }, { limits })],
-    [
-      'Admin.ListBudgets',
-      withTerms(
-        {},
-        {
-          roles: [
-            { id: 'r', members: ['spiffe://example.org/r'], allow: { methods: ['Admin.ListBudgets'] } },
-          ],
-        },
-      ),
-    ],
-  ])('refuses %s until every member, also one that is not running, has announced it', async (term, text) => {
+  it('refuses a recent term until every member, also one that is not running, has announced it', async () => {
+    using _ = addCapability('example', { inPolicy });
+    const text = hourly(1);
     await using all = new PolicyCluster(ONE);
     const [a, b, c] = all.brokers;
     const announce = async ({ member }: PolicyBroker, count: number) => {
@@ -96,7 +52,7 @@ describe('the policy of a cluster', () => {
     };
     await all.start([a, b]);
     await announce(b, 1);
-    await expect(a.activate(text, 'at-once')).rejects.toThrow(`\`${term}\`: upgrade and start c,`);
+    await expect(a.activate(text, 'at-once')).rejects.toThrow('`example`: upgrade and start c,');
     await all.start([c]);
     await announce(c, 2);
     await a.activate(text, 'at-once');
@@ -104,8 +60,7 @@ describe('the policy of a cluster', () => {
   });
 
   it('changes a policy that already has a recent term, although a member has never started', async () => {
-    const hourly = (max: number) =>
-      withTerms({ limits: ['shared'] }, { limits: { shared: { ...limits.shared, max } } });
+    using _ = addCapability('example', { inPolicy });
     await using all = new PolicyCluster(hourly(2));
     const [a] = all.brokers;
     await all.start([a]);

@@ -17,7 +17,6 @@ import { Replica } from '../../../state/cluster/replica.ts';
 import { StateStore } from '../../../state/sqlite/database.ts';
 import { asPort, portOf } from '../../../state/sqlite/port.ts';
 import { ActivationRows } from '../../../state/tables/activation-rows.ts';
-import { FormatRows } from '../../../state/tables/format-rows.ts';
 import { PolicyCursorRows } from '../../../state/tables/policy-cursor-rows.ts';
 import { ActivationChain } from './chain.ts';
 import { compressPolicy } from './policy-compression.ts';
@@ -74,24 +73,6 @@ describe('an old policy text', () => {
     expect(rowsOf(c).from(1)).toHaveLength(3);
     await c.policy.activate(hashOf(TWO), OPERATOR, 'back', 'at-once');
     await b.until(() => b.hash === hashOf(TWO));
-  });
-
-  it('stays until the cluster has switched over', async () => {
-    await using all = new PolicyCluster(ONE);
-    const [a, b, c] = all.brokers;
-    await a.start({ foundsSwitchedOver: false });
-    await all.start([b, c]);
-    await all.append(TWO);
-    for (const one of all.brokers) await one.until(() => one.hash === hashOf(TWO));
-    const { version } = all.members.database.head;
-    const beat = () => all.members.database.content.heartbeats.get('c');
-    for (let beats = 0; beats < 3; beats++) {
-      const before = beat();
-      await a.until(() => beat() !== before);
-    }
-    expect([sharedBy(a), all.members.database.head.version]).toEqual([hashesOf(ONE, TWO), version]);
-    await portOf(FormatRows, a.member.store).switchOver();
-    await sharesOnly(c, TWO);
   });
 
   it('stays during a stage, as do the staged text and a proposal, and the stage rolls back', async () => {

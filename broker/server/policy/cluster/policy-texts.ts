@@ -1,9 +1,9 @@
 /**
  * Keeps old policy texts out of the shared state, and so out of the snapshot.
  *
- * After the switch-over, each broker copies the shared texts into its own history, and reports in its heartbeat up to
- * which change it has done so. The leader drops the texts that every member has passed. A broker that lacks one later,
- * because it is new or runs on an older copy of its disk, asks for it in its heartbeat, and a peer shares it again.
+ * Each broker copies the shared texts into its own history, and reports in its heartbeat up to which change it has done
+ * so. The leader drops the texts that every member has passed. A broker that lacks one later, because it is new or runs
+ * on an older copy of its disk, asks for it in its heartbeat, and a peer shares it again.
  */
 
 import { z } from 'zod';
@@ -77,7 +77,7 @@ export class PolicyTexts implements AsyncDisposable {
     const { cluster, store, history } = this.#options;
     // Read the shared text first: it is in the history before it is dropped.
     const bytes = (await sharedText(store, hash)) ?? (await history.read(hash));
-    if (bytes !== undefined || !cluster.isSwitchedOver) return bytes;
+    if (bytes !== undefined) return bytes;
     if (!(await store.wasActivated(hash))) return undefined;
     const request = this.#requests.get(hash) ?? this.#askPeers(hash).finally(() => this.#endRequest(hash));
     this.#requests.set(hash, request);
@@ -127,8 +127,8 @@ export class PolicyTexts implements AsyncDisposable {
   }
 
   #tick(): void {
-    const { cluster, log } = this.#options;
-    if (this.#work !== undefined || !cluster.isSwitchedOver || performance.now() < this.#notBefore) return;
+    const { log } = this.#options;
+    if (this.#work !== undefined || performance.now() < this.#notBefore) return;
     this.#work = this.#maintain()
       .catch((error) => {
         this.#notBefore = performance.now() + RETRY_MS;

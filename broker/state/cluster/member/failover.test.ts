@@ -10,12 +10,11 @@ import { activation } from '../../../../test/fakes/cluster/absences.ts';
 import { acceptReads, schedule, schemaOf } from '../../../../test/fakes/cluster/accepted-reads.ts';
 import { MemoryCluster, type MemoryMember, once } from '../../../../test/fakes/cluster/memory-cluster.ts';
 import { MemoryDatabase } from '../../../../test/fakes/cluster/memory-journal.ts';
-import { announceCapabilities, membersWithout } from '../../capabilities/members.ts';
+import { oldReplica } from '../../../../test/fakes/cluster/old-journal.ts';
 import { portOf } from '../../sqlite/port.ts';
 import { AbsenceRows } from '../../tables/absence-rows.ts';
 import { ActivationRows } from '../../tables/activation-rows.ts';
 import { BudgetRows } from '../../tables/budget-rows.ts';
-import { FormatRows } from '../../tables/format-rows.ts';
 import { FreezeRows } from '../../tables/freeze-rows.ts';
 import { PolicyCursorRows } from '../../tables/policy-cursor-rows.ts';
 import { TokenCursorRows } from '../../tables/token-cursor-rows.ts';
@@ -126,9 +125,7 @@ describe('a majority after a failover', () => {
   });
 
   test('drops and reports a table that only the lost records created', async () => {
-    for (const { cluster } of [a, b]) announceCapabilities(cluster);
     await schedule(c.store);
-    await once(c, () => membersWithout(c.cluster, 'accept-reads').length === 0);
     await loseZone(() => acceptReads(c.store));
     const seenVersion = c.cluster.version;
     c.line.isCut = false;
@@ -316,19 +313,13 @@ test('a majority goes on although the promoted standby lags past its oldest reco
 test('a member whose state is from before the switch-over and older than its log does not end its absence', async () => {
   await all[Symbol.asyncDispose]();
   all = new MemoryCluster();
-  [a, b, c] = (await all.startAll({ ...OPTIONS, foundsSwitchedOver: false })) as [
-    MemoryMember,
-    MemoryMember,
-    MemoryMember,
-  ];
-  await cut(c);
-  await portOf(FormatRows, a.store).switchOver();
+  a = await all.start('a', { ...OPTIONS, store: oldReplica() });
+  b = await all.start('b', { ...OPTIONS, store: oldReplica() });
   await b.cluster.catchUp();
   all.database.promote();
   await reaches(a, 'c open');
   const seenVersion = new AbsenceRows(a.store).all()[0]!.version + 1;
-  await all.stop(c);
-  c = await all.start('c', { store: c.store, seenVersion });
+  c = await all.start('c', { store: oldReplica(), seenVersion });
   await once(a, () => absences(a).join() !== 'c open');
   expect(absences(a)).toEqual(['c lost']);
 });

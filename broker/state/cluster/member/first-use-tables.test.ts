@@ -2,7 +2,7 @@
 
 /** A table that is created at first use, in the journal and in snapshots. */
 
-import { afterEach, beforeEach, expect, test } from 'vitest';
+import { afterEach, beforeEach, expect, onTestFinished, test } from 'vitest';
 import {
   acceptedIn,
   acceptReads,
@@ -12,8 +12,10 @@ import {
   schedule,
   schemaOf,
 } from '../../../../test/fakes/cluster/accepted-reads.ts';
+import { addCapability } from '../../../../test/fakes/cluster/example-capability.ts';
 import { MemoryCluster, type MemoryMember, once } from '../../../../test/fakes/cluster/memory-cluster.ts';
 import { announceCapabilities, membersWithout } from '../../capabilities/members.ts';
+import { FIRST_USE_TABLES } from '../../sqlite/first-use-tables.ts';
 import { AcceptedReadRows } from '../../tables/accepted-read-rows.ts';
 import { SHARED_PORTS } from '../ports.ts';
 import { Replica } from '../replica.ts';
@@ -22,7 +24,18 @@ let all: MemoryCluster;
 let a: MemoryMember;
 let b: MemoryMember;
 
+/** Treats the table as one that the previous release lacks. */
+function gateTable(): void {
+  const capability = addCapability('example');
+  FIRST_USE_TABLES.key_accepted_read.capability = 'example';
+  onTestFinished(() => {
+    FIRST_USE_TABLES.key_accepted_read.capability = undefined;
+    capability[Symbol.dispose]();
+  });
+}
+
 beforeEach(async () => {
+  gateTable();
   all = new MemoryCluster(['a', 'b']);
   [a, b] = (await all.startAll()) as [MemoryMember, MemoryMember];
   await schedule(a.store);
@@ -33,7 +46,7 @@ afterEach(() => all[Symbol.asyncDispose]());
 async function upgradeAndAccept(): Promise<void> {
   announceCapabilities(b.cluster);
   b.cluster.announce();
-  await once(a, () => membersWithout(a.cluster, 'accept-reads').length === 0);
+  await once(a, () => membersWithout(a.cluster, 'example').length === 0);
   await acceptReads(a.store);
   await b.cluster.catchUp();
 }
@@ -85,7 +98,7 @@ test('a new member gets the table from a snapshot, and delays no write before it
   b = await all.start('b');
   expect(acceptedIn(b.store)).toEqual(READS);
   expect(schemaOf(b.store)).toEqual(schemaOf(a.store));
-  await once(a, () => membersWithout(a.cluster, 'accept-reads').length === 1);
+  await once(a, () => membersWithout(a.cluster, 'example').length === 1);
   await acceptReads(a.store);
 });
 

@@ -14,6 +14,7 @@ import type { LogComparison } from './log-comparison.ts';
 import { Peers } from './peers.ts';
 import { hasForked, rejoin } from './rejoining.ts';
 import { adoptSnapshot, type SnapshotParts } from './snapshots.ts';
+import { refuseUnsupportedPeers } from './window-check.ts';
 
 /** Joining replaces the shared tables, so it is refused if any of these has a row. */
 const MUST_BE_EMPTY = ['key_version', 'freeze', 'limit_budget', 'guard_history', 'approval'];
@@ -26,8 +27,6 @@ export interface JoinOptions extends SnapshotParts {
   readonly logComparison: LogComparison | undefined;
   /** The journal version at which this broker was added. An older snapshot may name members that were since removed. */
   readonly addedAt?: number | undefined;
-  /** False founds a cluster in the format of 0.4.0. */
-  readonly foundsSwitchedOver?: boolean | undefined;
   /** Called before a state first enters the cluster. It throws to refuse. */
   readonly onArrival?: ((arrival: Arrival) => Promise<void>) | undefined;
 }
@@ -60,6 +59,7 @@ async function arrive(parts: JoinOptions, poll: JournalPoll): Promise<void> {
   if (poll.cluster === undefined) return found(parts);
   if (nameOf(poll.cluster) !== parts.name) throw otherCluster(poll.cluster);
   await refuseDuplicateBroker(parts, poll.cluster, poll);
+  await refuseUnsupportedPeers(parts, poll.cluster, poll);
   requireNothingToLose(parts);
   const hasHeartbeat = poll.heartbeats.some((one) => one.origin === origin);
   await parts.onArrival?.(hasHeartbeat ? 'returns' : 'joins');
@@ -88,7 +88,7 @@ async function found(parts: JoinOptions): Promise<void> {
   }
   await parts.onArrival?.('founds');
   replica.store.transaction(() => {
-    if (parts.foundsSwitchedOver !== false) replica.store.switchOver();
+    replica.store.switchOver();
     replica.found(parts.name);
   });
 }
@@ -98,6 +98,7 @@ async function resume(parts: JoinOptions, cluster: string, poll: JournalPoll): P
   if (poll.cluster === undefined) return;
   if (poll.cluster !== cluster) throw otherCluster(poll.cluster);
   await refuseDuplicateBroker(parts, cluster, poll);
+  await refuseUnsupportedPeers(parts, cluster, poll);
   // The first start may have crashed just after it adopted the snapshot.
   await noteReusedOrigin(parts, poll);
   const peers = new Peers(statements, () => performance.now());

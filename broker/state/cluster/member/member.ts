@@ -7,6 +7,7 @@ import { requireCapability } from '../../capabilities/members.ts';
 import type { ReplicatedCalls, RowsClass, StateStore } from '../../sqlite/database.ts';
 import { FIRST_USE_TABLES } from '../../sqlite/first-use-tables.ts';
 import { type Absence, AbsenceRows, holdFailure, type UsedWindow } from '../../tables/absence-rows.ts';
+import { FormatRows } from '../../tables/format-rows.ts';
 import type { LastHeartbeat } from '../../tables/member-rows.ts';
 import { type Call, type CallOf, callOf, decodeCall, encodeCall } from '../call.ts';
 import type {
@@ -66,6 +67,14 @@ export interface MemberOptions
 
 const CONFIRM_MS = 1500;
 
+/**
+ * Returns the switch-over if the replica lacks it. It must precede every other write of this broker, because a record
+ * that needs a missing table would stop every member.
+ */
+function dueSwitchOver({ store }: Replica): Call[] {
+  return store.isSwitchedOver ? [] : [callOf(FormatRows, 'switchOver')];
+}
+
 export class Member implements Cluster, ClusterRepair, ReplicatedCalls {
   readonly origin: string;
   readonly #journal: Journal;
@@ -118,6 +127,8 @@ export class Member implements Cluster, ClusterRepair, ReplicatedCalls {
     const declareLoss = lossDeclaration(replica, options.origin, seenVersion, hasLostState);
     declareLoss();
     const remembered = await foundOrJoin(parts);
+    // The outbox is sent before any later call, and outlasts an outage of the database.
+    for (const call of dueSwitchOver(replica)) replica.keepUnsent(encodeCall(call));
     declareLoss();
     const syncLoop = new SyncLoop({
       ...parts,
@@ -167,7 +178,8 @@ export class Member implements Cluster, ClusterRepair, ReplicatedCalls {
     const table = SHARED_PORTS[port]?.firstUseTable;
     if (table === undefined) return;
     if (this.#replica.store.hasTable(table)) return;
-    requireCapability(this, FIRST_USE_TABLES[table].capability);
+    const { capability } = FIRST_USE_TABLES[table];
+    if (capability !== undefined) requireCapability(this, capability);
   }
 
   #read(): Promise<void> {
@@ -278,10 +290,6 @@ export class Member implements Cluster, ClusterRepair, ReplicatedCalls {
     return this.#syncLoop.removedSenders.lastWrites;
   }
 
-  get isSwitchedOver(): boolean {
-    return this.#replica.store.isSwitchedOver;
-  }
-
   /** Resolves when this broker must stop. From then on it writes nothing, and its replica counts as stale. */
   get excluded(): Promise<Exclusion> {
     return this.#syncLoop.excluded.promise;
@@ -389,7 +397,8 @@ export class Member implements Cluster, ClusterRepair, ReplicatedCalls {
           because: 'member-absent',
         });
       }
-      return this.#giveUpRecords(origins, alongside, windows);
+      // The outbox waits until this repair has ended the recovery.
+      return this.#giveUpRecords(origins, [...dueSwitchOver(this.#replica), ...alongside], windows);
     });
   }
 
@@ -400,7 +409,6 @@ export class Member implements Cluster, ClusterRepair, ReplicatedCalls {
     windows: readonly UsedWindow[],
   ): Promise<void> {
     const syncLoop = this.#syncLoop;
-    if (!this.isSwitchedOver) return syncLoop.goOn(alongside);
     const { epoch } = syncLoop.replicator;
     const isRecorded = (origin: string): boolean =>
       this.absences().some((one) => one.epoch === epoch && one.origin === origin);

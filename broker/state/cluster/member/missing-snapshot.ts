@@ -7,7 +7,6 @@ import type { JournalPoll, Signed } from '../journal.ts';
 import { goOnStep, replacementSteps, START_AGAIN } from '../remedies.ts';
 import type { Peers } from './peers.ts';
 import type { Roster } from './roster.ts';
-import type { Statement } from './statements.ts';
 
 /** During a rollback recovery, a broker reports `ClusterRepair.awaited` under this name. */
 export const AWAITED_REPORT = 'awaited';
@@ -15,7 +14,7 @@ export const AWAITED_REPORT = 'awaited';
 const ORIGINS = z.array(z.string());
 const WAITING = 'docs/runbooks/database-restored.md#waiting-for-a-broker';
 const START_A_MEMBER: Step = {
-  page: 'docs/runbooks/alerts.md#lastmilepeersilent',
+  page: 'docs/runbooks/alerts.md#a-member-is-silent',
   note: 'start an existing member, which creates one',
 };
 
@@ -29,7 +28,8 @@ export function missingSnapshotRemedy(
     (one) => one.asks !== undefined && !one.hasParted && peers.isLive(one.origin),
   );
   if (recovering !== undefined) {
-    const awaited = new Set([origin, ...awaitedBy(recovering, peers)]);
+    const reported = ORIGINS.safeParse(recovering.reports[AWAITED_REPORT]).data ?? [];
+    const awaited = new Set([origin, ...reported]);
     return [
       {
         page: WAITING,
@@ -47,12 +47,6 @@ export function missingSnapshotRemedy(
     ];
   }
   return [START_A_MEMBER, ...unknownMemberSteps(origin, roster, poll)];
-}
-
-/** Release 0.6.0 does not report whom it awaits, so its members that are not running are the best guess. */
-function awaitedBy({ reports, members = [] }: Statement<'heartbeat'>, peers: Peers): readonly string[] {
-  const reported = ORIGINS.safeParse(reports[AWAITED_REPORT]).data;
-  return reported ?? peers.origins.filter((origin) => members.includes(origin) && !peers.isLive(origin));
 }
 
 /** A broker that needs a snapshot cannot answer the members, so they may be waiting for each other. */

@@ -122,7 +122,7 @@ export class Replicator {
   #mayGoOnWithoutSome(): boolean {
     if (this.#remembered.isFailover) return true;
     if (!this.#remembered.isVacuum) return false;
-    // A peer may have restored missing records before this broker looked. Release 0.5.0 does not say whether it has.
+    // A peer may have restored missing records before this broker looked.
     return this.#options.peers.heartbeats
       .filter(({ origin }) => this.#hasAnswered(origin))
       .every(({ suspectsRestore }) => suspectsRestore === false);
@@ -165,8 +165,8 @@ export class Replicator {
 
   /** Returns the last heartbeats of the peers that have stopped, and hold no record that this broker lacks. */
   stoppedPeers(): readonly Statement<'heartbeat'>[] {
-    const { peers, replica } = this.#options;
-    if (!replica.store.isSwitchedOver || this.asks !== undefined) return [];
+    const { peers } = this.#options;
+    if (this.asks !== undefined) return [];
     return peers.heartbeats
       .filter(({ hasStopped, hasParted, isBehindLog }) => hasStopped && !hasParted && isBehindLog !== true)
       .filter(({ position }) => this.#has(position));
@@ -341,6 +341,7 @@ export class Replicator {
   #enterEpoch(epoch: string, followsRestore: boolean): void {
     const { replica, cleanStops } = this.#options;
     const isFirst = this.epoch === '';
+    // Until the switch-over has been applied, the replica has no table in which a majority could record absences.
     const hasFailedOver = !isFirst && replica.store.isSwitchedOver && isFailover(this.epoch, epoch);
     const isVacuum = !followsRestore && replica.store.isSwitchedOver && isTableMove(this.epoch, epoch);
     if (!isFirst) this.beginRollbackRecovery('it has another timeline, or was recreated');

@@ -7,7 +7,6 @@ import { afterEach, beforeEach, describe, expect, test } from 'vitest';
 import { MemoryCluster, type MemoryMember, once } from '../../../../test/fakes/cluster/memory-cluster.ts';
 import { publicKeyText } from '../../../server/cluster/member-key.ts';
 import { portOf } from '../../sqlite/port.ts';
-import { FormatRows } from '../../tables/format-rows.ts';
 import { FreezeRows } from '../../tables/freeze-rows.ts';
 import { MemberRows } from '../../tables/member-rows.ts';
 import { callOf, encodeCall } from '../call.ts';
@@ -49,7 +48,7 @@ function newHost(origin: string, ...others: string[]) {
   return new Map([...others.map((one) => [one, all.members.get(one)!] as const), [origin, publicKey]]);
 }
 
-describe('a cluster that has switched over', () => {
+describe('a cluster', () => {
   beforeEach(() => start());
 
   test('an added member joins although no other list names it', async () => {
@@ -242,16 +241,4 @@ test("a change that the other brokers' review rejects adds nobody there", async 
   await a.cluster.catchUp();
   expect(peersOf(a)).toEqual(['b', 'c']);
   expect(a.logged).toContain('a change of membership was rejected');
-});
-
-test('members are recorded only after the switch-over, which protects the new tables and reaches a later joiner', async () => {
-  await start({ foundsSwitchedOver: false });
-  await expect(change(a, 'remove', 'c')).rejects.toThrow('has not switched over');
-  await all.stop(c);
-  await portOf(FormatRows, a.store).switchOver();
-  await change(a, 'add', 'c');
-  await b.cluster.catchUp();
-  expect(() => b.store.sql('DELETE FROM cluster_member').run()).toThrow('only their journal changes it');
-  c = await all.start('c', { addedAt: a.cluster.version });
-  expect(new MemberRows(c.store).all()).toHaveLength(3);
 });

@@ -60,16 +60,10 @@ export async function publishSnapshot(
   replaces?: Signed,
 ): Promise<void> {
   await using content = new SnapshotContent(parts.scratchFile);
-  const { isSwitchedOver, ...taken } = await takeSnapshot(parts.replica, parts.scratchFile, content);
+  const taken = await takeSnapshot(parts.replica, parts.scratchFile, content);
   const statement = parts.statements.sign('snapshot', { cluster, ...taken, time: Date.now() });
   const { version } = taken.position;
-  await parts.journal.putSnapshot({
-    version,
-    statement,
-    content: content.pieces(),
-    isSwitchedOver,
-    replaces,
-  });
+  await parts.journal.putSnapshot({ version, statement, content: content.pieces(), replaces });
 }
 
 interface Adoption {

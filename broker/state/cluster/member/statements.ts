@@ -62,7 +62,7 @@ const SCHEMAS = {
     ...common,
     position,
     sha256: z.string(),
-    /** The length of the compressed content. Releases before 0.5.0 sign neither this nor `time`. */
+    /** The length of the compressed content. A stored snapshot from before the switch-over may lack this and `time`. */
     bytes: count.optional(),
     time: z.number().optional(),
   }),

@@ -505,8 +505,7 @@ export class SyncLoop {
   }
 
   #startObstacle(): Obstacle | undefined {
-    const { replica, statements } = this.#options;
-    if (!replica.store.isSwitchedOver) return undefined;
+    const { statements } = this.#options;
     if (!this.heartbeatSender.hasBeaten) return this.#unconfirmedStart;
     const relying = this.#cleanStops.relyingOn(statements.origin);
     if (relying.length === 0) return undefined;

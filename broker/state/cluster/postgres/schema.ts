@@ -184,7 +184,7 @@ const CREATE_PIECE_TABLE = `DO $$ BEGIN
   CREATE TABLE IF NOT EXISTS lastmile.snapshot_piece (number int, upload uuid, content bytea NOT NULL, PRIMARY KEY (number, upload));
 END $$`;
 
-/** Not a migration, because a cluster gains no table before it has switched over. @throws JournalError */
+/** The first upload of a snapshot creates this table. It is not among the migrations. @throws JournalError */
 export async function ensurePieceTable(session: Session): Promise<void> {
   if (await hasTable(session, 'lastmile.snapshot_piece')) return;
   await session.run('writes', { text: CREATE_PIECE_TABLE });

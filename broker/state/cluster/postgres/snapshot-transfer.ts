@@ -1,9 +1,9 @@
 /**
  * Moves a snapshot's content to and from PostgreSQL, one piece per statement.
  *
- * After the switch-over, the pieces are rows of `lastmile.snapshot_piece`, and `lastmile.snapshot.content` is empty.
- * Before it, the server joins them into that value. Each transfer has its own session and takes effect in one
- * transaction, so an interrupted upload leaves nothing, and a download does not see a replacement.
+ * The pieces are rows of `lastmile.snapshot_piece`, and `lastmile.snapshot.content` is empty. A snapshot from before
+ * the switch-over is that one value instead. Each transfer has its own session and takes effect in one transaction, so
+ * an interrupted upload leaves nothing, and a download does not see a replacement.
  */
 
 import { randomUUID } from 'node:crypto';
@@ -15,10 +15,6 @@ const PIECE_ROW = 'SELECT content FROM lastmile.snapshot_piece WHERE number = $1
 const PIECE_OF_VALUE = `SELECT substring(content FROM $1::int * ${PIECE_BYTES} + 1 FOR ${PIECE_BYTES}) AS content
   FROM lastmile.snapshot`;
 const INSERT_PIECE = 'INSERT INTO lastmile.snapshot_piece (number, content, upload) VALUES ($1, $2, $3)';
-const KEEP_PIECE = "SELECT set_config('lastmile.piece_' || $1, encode($2, 'base64'), false) IS NULL";
-/** `$6` is the number of pieces. */
-const KEPT_PIECES = `(SELECT string_agg(decode(current_setting('lastmile.piece_' || number), 'base64'), '' ORDER BY number)
-  FROM generate_series(0, $6::int - 1) number)`;
 
 /** @throws JournalError */
 export async function* downloadSnapshot(session: Session, { signature }: Signed): AsyncIterable<Uint8Array> {
@@ -38,17 +34,16 @@ export async function* downloadSnapshot(session: Session, { signature }: Signed)
 }
 
 /** @throws JournalError, or the error of `upload.content` */
-export function uploadSnapshot(session: Session, upload: SnapshotUpload): Promise<void> {
-  return upload.isSwitchedOver ? uploadAsRows(session, upload) : uploadAsValue(session, upload);
-}
-
-async function uploadAsRows(session: Session, upload: SnapshotUpload): Promise<void> {
+export async function uploadSnapshot(session: Session, upload: SnapshotUpload): Promise<void> {
   await ensurePieceTable(session);
   await session.run('writes', { text: 'BEGIN' });
   const id = randomUUID();
-  await sendPieces(session, upload, INSERT_PIECE, id);
+  let number = 0;
+  for await (const piece of upload.content) {
+    await session.run('writes', { text: INSERT_PIECE, values: [number++, piece, id] });
+  }
   // This locks the descriptor, so the deletion sees the pieces of every upload that has committed before.
-  if (!(await putDescriptor(session, upload, "''"))) {
+  if (!(await putDescriptor(session, upload))) {
     await session.run('writes', { text: 'ROLLBACK' });
     return;
   }
@@ -59,38 +54,16 @@ async function uploadAsRows(session: Session, upload: SnapshotUpload): Promise<v
   await session.run('writes', { text: 'COMMIT' });
 }
 
-/** Collects the pieces in settings of this session, which end with it. A temporary table would need DDL. */
-async function uploadAsValue(session: Session, upload: SnapshotUpload): Promise<void> {
-  const count = await sendPieces(session, upload, KEEP_PIECE);
-  await putDescriptor(session, upload, KEPT_PIECES, count);
-}
-
-/** Runs `text` with each piece's number, its content and `more`. Returns the number of pieces. */
-async function sendPieces(
-  session: Session,
-  { content }: SnapshotUpload,
-  text: string,
-  ...more: readonly string[]
-): Promise<number> {
-  let count = 0;
-  for await (const piece of content) {
-    await session.run('writes', { text, values: [count++, piece, ...more] });
-  }
-  return count;
-}
-
-/** Returns false if the stored snapshot stays. @param contentSql an expression, which may refer to `more` from `$6` */
+/** Returns false if the stored snapshot stays. */
 async function putDescriptor(
   session: Session,
   { version, statement, replaces }: SnapshotUpload,
-  contentSql: string,
-  ...more: readonly number[]
 ): Promise<boolean> {
   const row = await session.run('writes', {
-    text: `INSERT INTO lastmile.snapshot VALUES (true, $1, $2, $3, $4, ${contentSql}) ON CONFLICT (one) DO UPDATE
+    text: `INSERT INTO lastmile.snapshot VALUES (true, $1, $2, $3, $4, '') ON CONFLICT (one) DO UPDATE
       SET (version, origin, body, signature, content) = ($1, $2, $3, $4, excluded.content)
       WHERE snapshot.version <= $1 OR snapshot.signature = $5 RETURNING version`,
-    values: [version, statement.origin, statement.body, statement.signature, replaces?.signature, ...more],
+    values: [version, statement.origin, statement.body, statement.signature, replaces?.signature],
   });
   return row !== undefined;
 }

@@ -170,8 +170,6 @@ import type { SuspendKeyVersionRequest as _lastmile_v1_SuspendKeyVersionRequest,
 import type { SuspendKeyVersionResponse as _lastmile_v1_SuspendKeyVersionResponse, SuspendKeyVersionResponse__Output as _lastmile_v1_SuspendKeyVersionResponse__Output } from '../../lastmile/v1/SuspendKeyVersionResponse.ts';
 import type { SwapModuleRequest as _lastmile_v1_SwapModuleRequest, SwapModuleRequest__Output as _lastmile_v1_SwapModuleRequest__Output } from '../../lastmile/v1/SwapModuleRequest.ts';
 import type { SwapModuleResponse as _lastmile_v1_SwapModuleResponse, SwapModuleResponse__Output as _lastmile_v1_SwapModuleResponse__Output } from '../../lastmile/v1/SwapModuleResponse.ts';
-import type { SwitchOverClusterRequest as _lastmile_v1_SwitchOverClusterRequest, SwitchOverClusterRequest__Output as _lastmile_v1_SwitchOverClusterRequest__Output } from '../../lastmile/v1/SwitchOverClusterRequest.ts';
-import type { SwitchOverClusterResponse as _lastmile_v1_SwitchOverClusterResponse, SwitchOverClusterResponse__Output as _lastmile_v1_SwitchOverClusterResponse__Output } from '../../lastmile/v1/SwitchOverClusterResponse.ts';
 import type { TakeOffReplicasRequest as _lastmile_v1_TakeOffReplicasRequest, TakeOffReplicasRequest__Output as _lastmile_v1_TakeOffReplicasRequest__Output } from '../../lastmile/v1/TakeOffReplicasRequest.ts';
 import type { TakeOffReplicasResponse as _lastmile_v1_TakeOffReplicasResponse, TakeOffReplicasResponse__Output as _lastmile_v1_TakeOffReplicasResponse__Output } from '../../lastmile/v1/TakeOffReplicasResponse.ts';
 import type { UnblockTokenRequest as _lastmile_v1_UnblockTokenRequest, UnblockTokenRequest__Output as _lastmile_v1_UnblockTokenRequest__Output } from '../../lastmile/v1/UnblockTokenRequest.ts';
@@ -940,15 +938,6 @@ export interface AdminClient extends grpc.Client {
   swapModule(argument: _lastmile_v1_SwapModuleRequest, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_SwapModuleResponse__Output>): grpc.ClientUnaryCall;
   swapModule(argument: _lastmile_v1_SwapModuleRequest, callback: grpc.requestCallback<_lastmile_v1_SwapModuleResponse__Output>): grpc.ClientUnaryCall;
   
-  SwitchOverCluster(argument: _lastmile_v1_SwitchOverClusterRequest, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_SwitchOverClusterResponse__Output>): grpc.ClientUnaryCall;
-  SwitchOverCluster(argument: _lastmile_v1_SwitchOverClusterRequest, metadata: grpc.Metadata, callback: grpc.requestCallback<_lastmile_v1_SwitchOverClusterResponse__Output>): grpc.ClientUnaryCall;
-  SwitchOverCluster(argument: _lastmile_v1_SwitchOverClusterRequest, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_SwitchOverClusterResponse__Output>): grpc.ClientUnaryCall;
-  SwitchOverCluster(argument: _lastmile_v1_SwitchOverClusterRequest, callback: grpc.requestCallback<_lastmile_v1_SwitchOverClusterResponse__Output>): grpc.ClientUnaryCall;
-  switchOverCluster(argument: _lastmile_v1_SwitchOverClusterRequest, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_SwitchOverClusterResponse__Output>): grpc.ClientUnaryCall;
-  switchOverCluster(argument: _lastmile_v1_SwitchOverClusterRequest, metadata: grpc.Metadata, callback: grpc.requestCallback<_lastmile_v1_SwitchOverClusterResponse__Output>): grpc.ClientUnaryCall;
-  switchOverCluster(argument: _lastmile_v1_SwitchOverClusterRequest, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_SwitchOverClusterResponse__Output>): grpc.ClientUnaryCall;
-  switchOverCluster(argument: _lastmile_v1_SwitchOverClusterRequest, callback: grpc.requestCallback<_lastmile_v1_SwitchOverClusterResponse__Output>): grpc.ClientUnaryCall;
-  
   TakeOffReplicas(argument: _lastmile_v1_TakeOffReplicasRequest, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_TakeOffReplicasResponse__Output>): grpc.ClientUnaryCall;
   TakeOffReplicas(argument: _lastmile_v1_TakeOffReplicasRequest, metadata: grpc.Metadata, callback: grpc.requestCallback<_lastmile_v1_TakeOffReplicasResponse__Output>): grpc.ClientUnaryCall;
   TakeOffReplicas(argument: _lastmile_v1_TakeOffReplicasRequest, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_TakeOffReplicasResponse__Output>): grpc.ClientUnaryCall;
@@ -1165,8 +1154,6 @@ export interface AdminHandlers extends grpc.UntypedServiceImplementation {
   
   SwapModule: grpc.handleUnaryCall<_lastmile_v1_SwapModuleRequest__Output, _lastmile_v1_SwapModuleResponse>;
   
-  SwitchOverCluster: grpc.handleUnaryCall<_lastmile_v1_SwitchOverClusterRequest__Output, _lastmile_v1_SwitchOverClusterResponse>;
-  
   TakeOffReplicas: grpc.handleUnaryCall<_lastmile_v1_TakeOffReplicasRequest__Output, _lastmile_v1_TakeOffReplicasResponse>;
   
   UnblockToken: grpc.handleUnaryCall<_lastmile_v1_UnblockTokenRequest__Output, _lastmile_v1_UnblockTokenResponse>;
@@ -1264,7 +1251,6 @@ export interface AdminDefinition extends grpc.ServiceDefinition {
   StartRotationPlan: MethodDefinition<_lastmile_v1_StartRotationPlanRequest, _lastmile_v1_StartRotationPlanResponse, _lastmile_v1_StartRotationPlanRequest__Output, _lastmile_v1_StartRotationPlanResponse__Output>
   SuspendKeyVersion: MethodDefinition<_lastmile_v1_SuspendKeyVersionRequest, _lastmile_v1_SuspendKeyVersionResponse, _lastmile_v1_SuspendKeyVersionRequest__Output, _lastmile_v1_SuspendKeyVersionResponse__Output>
   SwapModule: MethodDefinition<_lastmile_v1_SwapModuleRequest, _lastmile_v1_SwapModuleResponse, _lastmile_v1_SwapModuleRequest__Output, _lastmile_v1_SwapModuleResponse__Output>
-  SwitchOverCluster: MethodDefinition<_lastmile_v1_SwitchOverClusterRequest, _lastmile_v1_SwitchOverClusterResponse, _lastmile_v1_SwitchOverClusterRequest__Output, _lastmile_v1_SwitchOverClusterResponse__Output>
   TakeOffReplicas: MethodDefinition<_lastmile_v1_TakeOffReplicasRequest, _lastmile_v1_TakeOffReplicasResponse, _lastmile_v1_TakeOffReplicasRequest__Output, _lastmile_v1_TakeOffReplicasResponse__Output>
   UnblockToken: MethodDefinition<_lastmile_v1_UnblockTokenRequest, _lastmile_v1_UnblockTokenResponse, _lastmile_v1_UnblockTokenRequest__Output, _lastmile_v1_UnblockTokenResponse__Output>
   UndrainToken: MethodDefinition<_lastmile_v1_UndrainTokenRequest, _lastmile_v1_UndrainTokenResponse, _lastmile_v1_UndrainTokenRequest__Output, _lastmile_v1_UndrainTokenResponse__Output>

@@ -42,7 +42,6 @@ export interface GetStatusResponse {
   'sinks'?: (_lastmile_v1_SinkStatus)[];
   'brokers'?: (_lastmile_v1_BrokerStatus)[];
   'durability'?: (string);
-  'canSwitchOver'?: (boolean);
   'node'?: (_lastmile_v1_NodeStatus | null);
   'certificates'?: (_lastmile_v1_CertificateStatus | null);
   'renewals'?: (_lastmile_v1_RenewalLines | null);
@@ -76,7 +75,6 @@ export interface GetStatusResponse__Output {
   'sinks': (_lastmile_v1_SinkStatus__Output)[];
   'brokers': (_lastmile_v1_BrokerStatus__Output)[];
   'durability': (string);
-  'canSwitchOver': (boolean);
   'node': (_lastmile_v1_NodeStatus__Output | null);
   'certificates': (_lastmile_v1_CertificateStatus__Output | null);
   'renewals': (_lastmile_v1_RenewalLines__Output | null);
