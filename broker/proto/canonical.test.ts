@@ -45,7 +45,7 @@ describe('the canonical form of a request', () => {
   });
 });
 
-it('omits an excluded field of a nested message, which an older broker would not have seen', () => {
+it('omits an excluded field of a nested message', () => {
   const encodeSign = canonicalEncoder('lastmile.v1.SignRequest', ['toolIsDefault']);
   expect(encodeSign({ context: { tool: 'sh', toolIsDefault: true } })).toEqual(
     encodeSign({ context: { tool: 'sh' } }),

@@ -6,7 +6,7 @@
 import { createHmac, createPublicKey, hash, type KeyObject, randomBytes, timingSafeEqual } from 'node:crypto';
 import { type Attested, hasManySubjects } from '../../../policy/names/attested.ts';
 import { BoundedMap } from '../../../policy/names/bounded-map.ts';
-import { RecentCache } from '../../../policy/names/recent-cache.ts';
+import { LRUCache } from 'lru-cache';
 import { parseSpiffeId } from '../../../policy/names/spiffe-id.ts';
 import { Failure } from '../../common/errors/failure.ts';
 import type { ConnectedPeer } from '../caller.ts';
@@ -86,7 +86,7 @@ export function withKey(identity: WorkloadIdentity, key: KeyObject): WorkloadIde
 
 export class Credentials {
   readonly #options: CredentialsOptions;
-  readonly #cache = new RecentCache<ParsedCredential>(CACHE_SIZE);
+  readonly #cache = new LRUCache<string, ParsedCredential>({ max: CACHE_SIZE });
   #secret: Buffer = randomBytes(32);
   /** Keyed by bearer token digest, least recently rebound first. */
   #rebound = new BoundedMap<string, Rebound>(Infinity);

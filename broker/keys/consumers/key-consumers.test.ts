@@ -282,7 +282,7 @@ describe('signers after a restart', () => {
     expect((await open()).signersOf(KEY, 1, now - HOUR)).toEqual(['signer']);
   });
 
-  it('include every user that an older broker stored', async () => {
+  it('include every user whose stored row has no pins', async () => {
     const stated = '{"clients":[],"lists":[],"silentAt":0}';
     await store.put([{ key: KEY, workload: 'old', version: 1, usedAt: now, lookedAt: 0, stated }]);
     expect((await open()).signersOf(KEY, 1, now - HOUR)).toEqual(['old']);

@@ -150,6 +150,11 @@ it('a delayed or replayed stream of heartbeats outvotes nobody', () => {
   pass(200, () => expectHealthy(c));
 });
 
+it('a heartbeat without a clock report proves nothing, and outvotes no running member', () => {
+  for (const host of [a, b]) host.beat = () => host.sent.push({ sentAt: time - HOUR, reports: {} });
+  pass(60, () => expectHealthy(c));
+});
+
 it('replayed heartbeats hold a start back for 30 seconds at most', () => {
   c.lag = 120;
   c.start();
@@ -225,7 +230,9 @@ it.each([
 
 it('the next member leads while the first is outvoted', async () => {
   await using all = new MemoryCluster();
-  const [first, second] = await all.startAll();
+  const [first, second, third] = await all.startAll();
+  using _second = new ClockVotes(second.cluster, new BrokerClock({ onEvent: () => undefined }));
+  using _third = new ClockVotes(third.cluster, new BrokerClock({ onEvent: () => undefined }));
   let errorMs = HOUR;
   const clock = new BrokerClock({ wallMs: () => Date.now() + errorMs, onEvent: () => undefined });
   using _votes = new ClockVotes(first.cluster, clock);

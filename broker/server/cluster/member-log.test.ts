@@ -204,7 +204,7 @@ describe('a reverted member', () => {
     expect(await b.log.openRevert()).toBeUndefined();
   });
 
-  test('is noticed by a heartbeat of 0.5.0, whose root omits the unpublished entries', async () => {
+  test('is noticed by a stored heartbeat without `durableRoot`, whose root omits the unpublished entries', async () => {
     const mark: LogMark = { beat: 1, time: Date.now(), log: { ...b.log.report(), durableRoot: undefined } };
     b.aheadMs = 1000;
     await b.revertTo(b.storage);

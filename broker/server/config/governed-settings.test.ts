@@ -71,7 +71,7 @@ it('refuses a trust bundle change if policy governance is enabled while the relo
   expect(() => prepared.check()).toThrow('governance');
 });
 
-it('passes the settings to an upgrade in the form that release 0.5.0 compares', () => {
+it('passes the settings to an upgrade in the form that the previous release compares', () => {
   const written = {
     ...attesting({ self_signed: true, jwt_svid: false }),
     people_ca: { file: 'people.pem', prefix: 'spiffe://example.org/sso' },

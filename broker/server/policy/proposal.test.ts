@@ -34,9 +34,9 @@ test('shows approvers the reason for a policy proposal', async () => {
   expect(fixture.people.asked).toMatchObject([{ why: 'payments verifies its own signatures' }]);
 });
 
-test.each(['0.2.0', 'this release'])(
+test.each(['a stored request', 'this build'])(
   'of two open requests for one change, uses the approved one as worded by %s',
-  async (release) => {
+  async (wording) => {
     const held = await fixture.open();
     const wider = `${ONE}keys: [{ id: any, keys: ["k"], anyDigest: true }]\n`;
     const { approval } = await propose(held, wider);
@@ -57,7 +57,7 @@ test.each(['0.2.0', 'this release'])(
         allowance,
       }),
     );
-    const approved = release === '0.2.0' ? id : approval;
+    const approved = wording === 'a stored request' ? id : approval;
     fixture.people.approve(approved);
     expect(await propose(held, wider)).toMatchObject({ approval: approved, isApproved: true });
     expect((await held.activate(hashOf(wider), ALICE)).hash).toBe(hashOf(wider));

@@ -249,7 +249,7 @@ it('an activation that failed on a read-only file does not supersede that file',
   expect(await start()).toEqual(green(STORED));
 });
 
-it('holds a file that only the stored texts know, after a restore by an older release', async () => {
+it('holds a file that only the stored texts know, after a restore that left no recovery.json', async () => {
   await backUp();
   await restoreWith(STORED);
   remove('state/policies/recovery.json');

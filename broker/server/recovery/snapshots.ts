@@ -26,7 +26,7 @@ export async function writeSnapshot(store: StateStore, file: string): Promise<vo
   await putApplicationId(file, STATE_IDS.backup);
 }
 
-/** With the secret, a backup would confirm guesses at the plaintexts in earlier releases' entries. No restore needs it. */
+/** With the secret, a backup would confirm guesses at the plaintexts in entries with keyed digests. No restore needs it. */
 function eraseRequestSecret(file: string): void {
   const copy = new StateStore(file, 'as it is');
   try {

@@ -11,10 +11,7 @@ interface DismissedObject {
   readonly ckaId: string;
 }
 
-/**
- * A dismissal is a row of `key_lost` under a name that no key can have. An older broker in the cluster replicates that
- * row and ignores it, whereas it would stop at a new table.
- */
+/** A dismissal is a row of `key_lost` under a name that no key can have. */
 export class Dismissals {
   readonly #store: StateStore;
 

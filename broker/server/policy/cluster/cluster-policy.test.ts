@@ -22,7 +22,9 @@ import { portOf } from '../../../state/sqlite/port.ts';
 import { type ActivationApproval, ActivationRows } from '../../../state/tables/activation-rows.ts';
 import { PolicyCursorRows } from '../../../state/tables/policy-cursor-rows.ts';
 import { PolicyRows } from '../../../state/tables/policy-rows.ts';
+import { analysePolicy } from '../analyse-policy.ts';
 import * as history from '../history.ts';
+import * as reader from '../reader.ts';
 import { RecoveryHold } from '../recovery-hold.ts';
 import { compressPolicy } from './policy-compression.ts';
 
@@ -31,15 +33,25 @@ const has = (broker: PolicyBroker, text: string) => broker.until(() => broker.ha
 const isTroubled = ({ policy }: PolicyBroker) => warningsOf(policy.alarms()).length > 0;
 
 describe('the policy of a cluster', () => {
+  const withSetting = (setting: object) =>
+    JSON.stringify({ ...JSON.parse(ONE), keys: [{ id: 'old', keys: ['k'], ...setting }] });
   const hourly = (max: number) => {
     const policy = JSON.parse(ONE);
     const limits = [{ max, per: '1h', by: 'key' }];
     return JSON.stringify({ ...policy, rules: [{ ...policy.rules[0], limits }] });
   };
-  const inPolicy = ({ rules }) => rules.some(({ dynamic }) => dynamic?.limits.length > 0);
+
+  /** Treats limits as a recent term. The row exists only in this thread, so the policy is analysed here. */
+  function gateLimits(): Disposable {
+    const inPolicy = ({ rules }) => rules.some(({ dynamic }) => dynamic?.limits.length > 0);
+    const gate = new DisposableStack();
+    gate.use(addCapability('example', { inPolicy }));
+    gate.use(vi.spyOn(reader, 'readPolicy').mockImplementation(async (policy) => analysePolicy(policy)));
+    return gate;
+  }
 
   it('refuses a recent term until every member, also one that is not running, has announced it', async () => {
-    using _ = addCapability('example', { inPolicy });
+    using _ = gateLimits();
     const text = hourly(1);
     await using all = new PolicyCluster(ONE);
     const [a, b, c] = all.brokers;
@@ -60,7 +72,7 @@ describe('the policy of a cluster', () => {
   });
 
   it('changes a policy that already has a recent term, although a member has never started', async () => {
-    using _ = addCapability('example', { inPolicy });
+    using _ = gateLimits();
     await using all = new PolicyCluster(hourly(2));
     const [a] = all.brokers;
     await all.start([a]);
