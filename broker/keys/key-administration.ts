@@ -8,7 +8,7 @@ import {
 } from '../../hsm-adapters/adapter.ts';
 import { needsKeyPerToken, specFor } from '../../hsm-adapters/algorithms.ts';
 import { profileOf } from '../../hsm-adapters/profiles/token-profile.ts';
-import { excessUsages, usagesToRecord } from '../../hsm-adapters/usages.ts';
+import { excessUsages } from '../../hsm-adapters/usages.ts';
 import type { Alarm } from '../common/alarms/alarm.ts';
 import { remedyMetadata } from '../common/alarms/remedy-text.ts';
 import { lastmileLine } from '../common/command-hint.ts';
@@ -448,17 +448,15 @@ export class KeyAdministration {
         'REQUEST_INVALID',
         `the object is ${specText(attributes.spec)}: ${exact.algorithms.join(', ')} does not fit it`,
       );
-    const extraUsages = usagesToRecord(attributes, exact.purpose);
+    const extraUsages = excessUsages(attributes, exact.purpose);
     if (options.asIs !== true || extraUsages.length === 0) return exact;
-    const excess = excessUsages(attributes, exact.purpose);
-    if (exact.name === this.#place.logKey && excess.length > 0) {
+    if (exact.name === this.#place.logKey) {
       throw new Failure(
         'KEY_UNUSABLE',
-        `the object may also ${excess.join(', ')}, and ${exact.name} must only sign: create a new key, or import one without those usages`,
+        `the object may also ${extraUsages.join(', ')}, and ${exact.name} must only sign: create a new key, or import one without those usages`,
         { because: 'object-unsuitable' },
       );
     }
-    if (exact.name === this.#place.logKey) return exact;
     if (exposesWrappedKeys(attributes, exact.purpose)) {
       throw new Failure(
         'KEY_UNUSABLE',

@@ -4,9 +4,9 @@
  */
 
 import { createHmac, createPublicKey, hash, type KeyObject, randomBytes, timingSafeEqual } from 'node:crypto';
+import { LRUCache } from 'lru-cache';
 import { type Attested, hasManySubjects } from '../../../policy/names/attested.ts';
 import { BoundedMap } from '../../../policy/names/bounded-map.ts';
-import { LRUCache } from 'lru-cache';
 import { parseSpiffeId } from '../../../policy/names/spiffe-id.ts';
 import { Failure } from '../../common/errors/failure.ts';
 import type { ConnectedPeer } from '../caller.ts';
