@@ -37,11 +37,6 @@ export function excessUsages(found: Flagged, purpose: KeyPurpose): readonly stri
 /** Both objects of a pair can have CKA_DERIVE. This entry of a stored list says that only the public one does. */
 const PUBLIC_DERIVE = 'public-derive';
 
-/** Returns what an as-is import records. */
-export function usagesToRecord(found: Flagged, purpose: KeyPurpose): readonly string[] {
-  return excessUsages(found, purpose);
-}
-
 /** Like `excessUsages`, for the stored list of an as-is import, which may also have flags that give no power. */
 export function recordedExcess(
   spec: KeySpec,
