@@ -587,6 +587,8 @@ describe("the workload's identity", () => {
         deployment.home.write(`.lastmile/${copy}`, bytes);
         return copy;
       }
+      // The Java library reads only UTF-8. Its ProfileTest has the refusal.
+      if (language === 'java' && form.startsWith('UTF-16')) continue;
       const trustBundle = saved('trustBundle');
       writeToken(path);
       for (const identity of [

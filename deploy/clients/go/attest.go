@@ -54,7 +54,7 @@ func (c *connection) attest(ctx context.Context) (string, time.Duration, *Error)
 
 // readJWT rejects anything but a JWT, so that a wrong path cannot send another secret to the broker.
 func readJWT(file *location) ([]byte, error) {
-	text, err := file.read()
+	text, err := file.read(decodeText)
 	if err != nil {
 		return nil, err
 	}

@@ -107,7 +107,7 @@ func ConnectJSON(text []byte, with ...Option) (*Client, error) {
 	if err != nil {
 		return nil, invalid("%v", err)
 	}
-	p, err := parseProfile(withoutBOM(text), "the profile", directory, o.source != nil)
+	p, err := parseProfile(text, "the profile", directory, o.source != nil)
 	if err != nil {
 		return nil, invalid("%v", err)
 	}

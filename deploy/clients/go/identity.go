@@ -62,7 +62,7 @@ func requireID(source Source, id string) Source {
 }
 
 func readPEM(field string, file *location) ([]byte, error) {
-	text, err := file.read()
+	text, err := file.read(decode)
 	if err != nil {
 		return nil, unsent(ReasonSVIDMissing, "%s: %v", field, err)
 	}

@@ -84,11 +84,11 @@ func pemLocation(instance, written string) *location {
 
 func (l *location) String() string { return l.shown }
 
-func (l *location) read() ([]byte, error) {
+func (l *location) read(decoder func([]byte) ([]byte, error)) ([]byte, error) {
 	if l.isText {
 		return []byte(lineFeeds.Replace(l.value())), nil
 	}
-	text, err := readText(l.value())
+	text, err := readDecoded(l.value(), decoder)
 	if err != nil {
 		return nil, fmt.Errorf("open %s: %w", l, withoutPath(err))
 	}

@@ -60,7 +60,7 @@ func readProfile(instance, name string, hasSource bool) (*profile, error) {
 		return nil, err
 	}
 	file := filepath.Join(instance, "client", name+".json")
-	text, err := readText(file)
+	text, err := os.ReadFile(file)
 	if err != nil {
 		if shownName(name) != name || !looksLikePath(file) {
 			file = notShown
@@ -72,7 +72,11 @@ func readProfile(instance, name string, hasSource bool) (*profile, error) {
 }
 
 // parseProfile validates a profile's JSON. Its errors call the profile origin.
-func parseProfile(text []byte, origin, instance string, hasSource bool) (*profile, error) {
+func parseProfile(content []byte, origin, instance string, hasSource bool) (*profile, error) {
+	text, err := decodeText(content)
+	if err != nil {
+		return nil, fmt.Errorf("%s: %w", origin, err)
+	}
 	var fields map[string]any
 	if err := json.Unmarshal(text, &fields); err != nil {
 		// The parser's message quotes the text.

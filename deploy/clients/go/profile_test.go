@@ -115,6 +115,28 @@ func TestFilesAreReadAsEditorsAndShellsSaveThem(t *testing.T) {
 	}
 }
 
+func TestInvalidTextIsRefusedExceptOutsidePEMBlocks(t *testing.T) {
+	s := newSite(t)
+	s.write("bundle.pem", append([]byte("# M\xfcller\n"), must(os.ReadFile(filepath.Join(s.directory, "bundle.pem")))...))
+	if _, err := readBundle(fileLocation(s.directory, "bundle.pem")); err != nil {
+		t.Error(err)
+	}
+	for content, cause := range map[string]string{
+		"{\"key\": \"M\xfcller\"}":       "not valid text",
+		"\ufeff{\"key\": \"M\xfcller\"}": "not valid text",
+		"\xff\xfe{\x00\x00\xd8}\x00":     "not valid text",
+		"{\x00}\x00":                     "UTF-16 without a byte-order mark",
+	} {
+		s.write("client/orders.json", []byte(content))
+		if _, err := Connect("orders", WithInstance(s.directory)); err == nil || !strings.Contains(err.Error(), cause) {
+			t.Errorf("the profile %q: got %v", content, err)
+		}
+		if _, err := readJWT(fileLocation(s.directory, "client/orders.json")); err == nil || !strings.Contains(err.Error(), cause) {
+			t.Errorf("the token %q: got %v", content, err)
+		}
+	}
+}
+
 func TestHalfWrittenUTF16BundleIsRefused(t *testing.T) {
 	s := newSite(t)
 	one := inUTF16(binary.LittleEndian, string(must(os.ReadFile(filepath.Join(s.directory, "bundle.pem")))))

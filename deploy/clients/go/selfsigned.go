@@ -50,7 +50,7 @@ func ownKey(file *location) (*ecdsa.PrivateKey, error) {
 			return nil, withoutPath(err)
 		}
 	}
-	text, err := file.read()
+	text, err := file.read(decode)
 	if err != nil {
 		return nil, err
 	}

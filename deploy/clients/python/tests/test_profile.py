@@ -81,6 +81,17 @@ class ProfileTest(InstanceTest):
                 [token] = read_profile("app", self.instance, has_source=False).tokens
                 self.assertEqual(_read_token(token).decode(), clean["token"].strip())
 
+    def test_refuses_invalid_text_except_outside_pem_blocks(self):
+        roots = self.instance / "ca.pem"
+        roots.write_bytes(b"# M\xfcller\n" + roots.read_bytes())
+        self.open(certificate=None, evidence=FILE)
+        [token] = read_profile("app", self.instance, has_source=False).tokens
+        (self.instance / "token").write_bytes(b"e30.e30.\xfc")
+        self.assertIn("save it as UTF-8", self.fails("EVIDENCE_UNAVAILABLE", _read_token, token).message)
+        (self.instance / "client/app.json").write_bytes(b'{"key": "M\xfcller"}')
+        refusal = self.fails("REQUEST_INVALID", lastmile.connect, "app", instance=self.instance)
+        self.assertIn("save it as UTF-8", refusal.message)
+
     def test_does_not_cut_a_long_utf16_token(self):
         (self.instance / "token").write_text("e30.e30." + "A" * 1_000_000, "utf-16")
         self.open(certificate=None, evidence=FILE)

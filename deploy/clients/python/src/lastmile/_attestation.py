@@ -17,7 +17,7 @@ from lastmile._connection import Connection
 from lastmile._errors import LastmileError, Retryable, copy_of
 from lastmile._fork import CRYPTO_LOCK
 from lastmile._green import start_thread
-from lastmile._location import normalize_text
+from lastmile._location import INVALID_TEXT, decode_text
 from lastmile._profile import TokenFile
 from lastmile._retry import is_retryable
 from lastmile.v1 import attestation_pb2 as api
@@ -124,11 +124,16 @@ def _read_token(token: TokenFile) -> bytes:
         content = token.path.read_bytes(_MAX_TOKEN_BYTES + 1)
     except OSError as error:
         raise LastmileError("EVIDENCE_UNAVAILABLE", f"no JWT from the file {token.path}: {error.strerror}") from None
-    jwt = normalize_text(content).strip()
-    # A wrong path must not send another secret to the broker.
-    if len(content) > _MAX_TOKEN_BYTES or not _is_jwt(jwt):
-        raise LastmileError("EVIDENCE_UNAVAILABLE", f"the file {token.path} does not hold a JWT in compact form")
-    return jwt
+    problem = "does not hold a JWT in compact form"
+    try:
+        jwt = decode_text(content).strip().encode()
+        # A wrong path must not send another secret to the broker.
+        if len(content) <= _MAX_TOKEN_BYTES and _is_jwt(jwt):
+            return jwt
+    except UnicodeError:
+        problem = INVALID_TEXT
+    # The decoder's error holds the whole token, so it must not become this error's `__context__`.
+    raise LastmileError("EVIDENCE_UNAVAILABLE", f"the file {token.path} {problem}")
 
 
 def _is_jwt(text: bytes) -> bool:

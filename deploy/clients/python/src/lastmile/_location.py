@@ -3,7 +3,7 @@
 All clients have this rule. deploy/clients/secret-paths.json has its cases.
 """
 
-import codecs
+import json
 import re
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -46,12 +46,12 @@ def shown_name(name: str) -> str:
     return NOT_SHOWN if _CONTENT.search(name) or _looks_random(name) else name
 
 
-def normalize_text(content: bytes) -> bytes:
-    """Converts UTF-8, or UTF-16 with a byte-order mark, to UTF-8 with LF line ends."""
-    if content.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)):
-        content = content.decode("utf-16", errors="replace").encode()
-    # Concatenated files can have a mark before each block.
-    return content.replace(codecs.BOM_UTF8, b"\n").replace(b"\r\n", b"\n").replace(b"\r", b"\n")
+INVALID_TEXT = "is not valid text, so it is damaged or in another encoding, such as Windows-1252: save it as UTF-8"
+
+
+def decode_text(content: bytes, errors: str = "strict") -> str:
+    """Decodes UTF-8 or UTF-16 as `json.loads` does, with LF line ends. Raises a `UnicodeError` that holds `content`."""
+    return content.decode(json.detect_encoding(content), errors).replace("\r\n", "\n").replace("\r", "\n")
 
 
 @dataclass(frozen=True)
@@ -65,8 +65,8 @@ class Location:
         return self.shown
 
     def read(self) -> bytes:
-        """Like `read_bytes`, but returns normalized text."""
-        return normalize_text(self.read_bytes())
+        """Returns PEM in UTF-8. Invalid bytes and the marks of concatenated files can stand outside its blocks."""
+        return decode_text(self.read_bytes(), "replace").replace("\ufeff", "\n").encode()
 
     def read_bytes(self, limit: int = -1) -> bytes:
         """Returns the content, or raises an `OSError` without a file name."""

@@ -9,7 +9,16 @@ from pathlib import Path
 from typing import Any
 
 from lastmile._errors import LastmileError, invalid_request
-from lastmile._location import NOT_SHOWN, Location, file_location, looks_like_path, pem_location, shown_name
+from lastmile._location import (
+    INVALID_TEXT,
+    NOT_SHOWN,
+    Location,
+    decode_text,
+    file_location,
+    looks_like_path,
+    pem_location,
+    shown_name,
+)
 
 _PRODUCTION_INSTANCE = Path("/etc/lastmile")
 _FILE_FIELDS = ("certificate", "key", "trustBundle")
@@ -67,10 +76,12 @@ def read_profile(name: str, instance: str | os.PathLike[str] | None, has_source:
     is_shown = shown_name(name) == name and looks_like_path(str(file))
     location = Location(str(file) if is_shown else NOT_SHOWN, file)
     try:
-        return _parse(json.loads(location.read_bytes()), directory, has_source)
+        return _parse(json.loads(decode_text(location.read_bytes())), directory, has_source)
     except OSError as error:
         advice = "select its directory with `instance` or LASTMILE_INSTANCE"
         problem = f"cannot read the profile {location}: {error.strerror}; {advice}"
+    except UnicodeError:
+        problem = f"{file} {INVALID_TEXT}"
     except ValueError as error:
         problem = f"{file} is not JSON: {error}"
     except LastmileError as error:

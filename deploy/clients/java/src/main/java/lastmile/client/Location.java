@@ -89,6 +89,10 @@ record Location(String shown, Path path, String text) {
     return path == null ? text : Text.read(path);
   }
 
+  String readPem() throws IOException {
+    return path == null ? text : Text.readPem(path);
+  }
+
   @Override
   public String toString() {
     return shown;

@@ -55,7 +55,7 @@ final class Pem {
   private static List<Object> blocks(Location file) {
     String text;
     try {
-      text = file.read();
+      text = file.readPem();
     } catch (IOException failure) {
       throw LastmileException.unsent(
           Reasons.SVID_MISSING, "cannot read `" + file + "`: " + Location.describe(failure));

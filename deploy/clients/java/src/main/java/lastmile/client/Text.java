@@ -1,6 +1,5 @@
 package lastmile.client;
 
-import static java.nio.charset.StandardCharsets.UTF_16;
 import static java.nio.charset.StandardCharsets.UTF_8;
 
 import com.google.gson.Gson;
@@ -10,25 +9,46 @@ import com.google.gson.stream.JsonReader;
 import com.google.gson.stream.JsonToken;
 import java.io.IOException;
 import java.io.StringReader;
+import java.nio.charset.CharacterCodingException;
 import java.nio.file.Files;
 import java.nio.file.Path;
 import java.util.regex.Matcher;
 import java.util.regex.Pattern;
 
-/** Reads text as editors and shells save it. */
+/** Reads UTF-8 files, with or without a byte-order mark. */
 final class Text {
   private static final String BYTE_ORDER_MARK = Character.toString(0xfeff);
 
   private Text() {}
 
-  /** Decodes UTF-8, or UTF-16 with a byte-order mark, and drops the marks of concatenated files. */
+  /** Refuses a file that is not UTF-8. */
   static String read(Path file) throws IOException {
-    byte[] bytes = Files.readAllBytes(file);
-    // UTF-8 never has the bytes 0xfe and 0xff.
-    boolean isUtf16 = bytes.length > 0 && Byte.toUnsignedInt(bytes[0]) >= 0xfe;
-    return withoutByteOrderMarks(new String(bytes, isUtf16 ? UTF_16 : UTF_8));
+    try {
+      return withoutByteOrderMarks(withoutNul(Files.readString(file)));
+    } catch (CharacterCodingException invalid) {
+      throw notUtf8();
+    }
   }
 
+  /** Like {@link #read}, but ignores invalid bytes, which can stand outside the PEM blocks. */
+  static String readPem(Path file) throws IOException {
+    return withoutByteOrderMarks(withoutNul(new String(Files.readAllBytes(file), UTF_8)));
+  }
+
+  private static String withoutNul(String text) throws IOException {
+    if (text.indexOf(0) >= 0) {
+      throw notUtf8();
+    }
+    return text;
+  }
+
+  private static IOException notUtf8() {
+    return new IOException(
+        "it is not UTF-8, and the Java library reads neither UTF-16 nor encodings such as"
+            + " Windows-1252: save it as UTF-8");
+  }
+
+  /** Concatenated files can have a mark before each part. */
   static String withoutByteOrderMarks(String text) {
     return text.replace(BYTE_ORDER_MARK, "");
   }

@@ -52,12 +52,29 @@ class ProfileTest {
   }
 
   @ParameterizedTest
-  @ValueSource(strings = {"UTF-8", "UTF-16LE", "UTF-16BE"})
-  void readsProfilesWithByteOrderMarks(String charset) throws Exception {
+  @ValueSource(strings = {"ISO-8859-1", "UTF-16", "x-UTF-16LE-BOM", "UTF-16LE"})
+  void refusesProfilesThatAreNotUtf8(String charset) {
+    byte[] bytes = json(EVIDENCE + ", 'control': 'Müller'").getBytes(Charset.forName(charset));
+    String message = assertThrows(LastmileException.class, () -> profile(bytes)).getMessage();
+    assertTrue(message.endsWith("save it as UTF-8"), message);
+  }
+
+  @Test
+  void ignoresBytesOutsidePemBlocksAndRefusesUtf16() throws Exception {
+    var root = Issuer.of(null).ca().leaf();
+    String text = "# Müller\n" + Issuer.pem(root);
+    Files.writeString(instance.resolve("ca.pem"), text, Charset.forName("ISO-8859-1"));
+    assertEquals(List.of(root), Pem.certificates(file("ca.pem")));
+    Files.writeString(instance.resolve("ca.pem"), text, Charset.forName("UTF-16"));
+    var refusal = assertThrows(LastmileException.class, () -> Pem.certificates(file("ca.pem")));
+    assertTrue(refusal.getMessage().contains("UTF-16"), refusal.getMessage());
+  }
+
+  @Test
+  void readsProfilesWithByteOrderMarks() throws Exception {
     String text =
         json(EVIDENCE + ", 'control': 'a:3', 'maintained': true, 'proof': 'when-required'");
-    Profile profile =
-        profile((Character.toString(0xfeff) + text).getBytes(Charset.forName(charset)));
+    Profile profile = profile((Character.toString(0xfeff) + text).getBytes(UTF_8));
     assertEquals(List.of("a:1", "[::1]:2"), profile.targets);
     assertEquals(List.of(new TokenFile(file("token"), "oidc")), profile.tokens);
   }
