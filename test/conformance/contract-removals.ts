@@ -49,6 +49,21 @@ export const REMOVALS: readonly Removal[] = [
     changelog: 'alerts.yaml',
   },
   { patterns: ['docs/guides/accept-a-risk.md#clusters-and-older-releases'], changelog: 'older-releases.md' },
+  {
+    patterns: [
+      'usage lastmile cluster: switch-over',
+      'usage lastmile cluster switch-over: *',
+      'lastmile.v1.Admin.SwitchOverCluster(*',
+      'lastmile.v1.SwitchOverCluster*',
+      'lastmile.v1.GetStatusResponse.can_switch_over *',
+    ],
+    changelog: 'switch-over',
+  },
+  {
+    patterns: ['docs/reference/alarms.md#key-change-awaits-upgrade'],
+    changelog: 'key-change-awaits-upgrade',
+  },
+  { patterns: ['exports lastmile: ./client'], changelog: 'lastmile/client' },
 ];
 
 export function matches(pattern: string, item: string): boolean {
