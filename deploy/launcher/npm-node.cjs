@@ -37,12 +37,12 @@ function refuseNpmNode(units = '/etc/systemd/system') {
     const files = unitFiles.filter((file) => contentOf(file).includes(node)).sort();
     if (files.length > 0) {
       throw new Error(
-        `${problem}. First replace that path with ${process.execPath} in ${files.join(' and ')}, ` +
+        `${problem}. First replace that path with that of the machine's Node in ${files.join(' and ')}, ` +
           'and run: systemctl daemon-reload && systemctl restart lastmile',
       );
     }
     if (commandLines.some((words) => words[0] === node && words.includes('serve')))
-      throw new Error(`${problem}. First stop the broker, or restart it on ${process.execPath}.`);
+      throw new Error(`${problem}. First stop the broker, or restart it on the machine's Node.`);
   }
 }
 

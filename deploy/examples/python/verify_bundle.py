@@ -112,11 +112,11 @@ def count_of(text):
 
 
 def seconds_of(time):
-    return datetime.datetime.fromisoformat(time.replace("Z", "+00:00")).timestamp()
+    return datetime.datetime.fromisoformat(time).timestamp()
 
 
 def time_of(seconds):
-    moment = datetime.datetime.fromtimestamp(seconds, datetime.timezone.utc)
+    moment = datetime.datetime.fromtimestamp(seconds, datetime.UTC)
     return moment.strftime("%Y-%m-%dT%H:%M:%S.000Z")
 
 

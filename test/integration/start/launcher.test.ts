@@ -149,7 +149,7 @@ describe.each([
     expect(() => refuse(join(project, 'units'))).not.toThrow();
     writeFileSync(file, `ExecStart=${node()} main.js`);
     expect(() => refuse(join(project, 'units'))).toThrow(
-      `replace that path with ${process.execPath} in ${file},`,
+      `replace that path with that of the machine's Node in ${file},`,
     );
   });
 

@@ -78,7 +78,7 @@ describe.runIf(IS_ROOT)('a broker of 0.9.0 from npm (needs root)', { timeout: 60
 
   test('refuses the new package before the move, and still serves and restarts', async () => {
     expect(await run('! npm install -g ./new.tgz')).toContain(
-      `First replace that path with /usr/local/bin/node in /etc/systemd/system/lastmile-backup.service.d/instance.conf and`,
+      "First replace that path with that of the machine's Node in /etc/systemd/system/",
     );
     await expectServing('0.9.0', NPM_NODE);
     await run('systemctl restart lastmile');
