@@ -25,7 +25,7 @@ runs:
         sha256sum --check <<<"b1700e1b386c37af31b844749c33b478b7074646af6bd7f399eede47538176a1  $archive"
         tar --extract --file "$archive" --directory "$prefix/maven" --strip-components=1
         ln -s "$prefix/bin/python3" "$prefix/maven/bin/mvn" "$prefix/selected/"
-        # For the add-ons, which need C23. The tests' own C files need the system's headers, and keep its gcc.
-        ln -s "$prefix/bin/$(uname -m)-conda-linux-gnu-g++" "$prefix/selected/g++"
+        # For the add-ons, which need C23. The tests' own C files need the system's headers, and keep its compiler.
+        echo "CXX=$prefix/bin/$(uname -m)-conda-linux-gnu-g++" >>"$GITHUB_ENV"
         printf '%s\n' "$prefix/selected" "$prefix/lib/jvm/bin" >>"$GITHUB_PATH"
         echo "JAVA_HOME=$prefix/lib/jvm" >>"$GITHUB_ENV"
