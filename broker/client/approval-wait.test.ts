@@ -6,7 +6,7 @@ it.each([
   ['withdrawn', '0.001s', 600_000, 'signed'],
   ['withdrawn', '900s', 600_000, 'RATE_LIMITED'],
   ['withdrawn', '0.001s', 0, 'RATE_LIMITED'],
-  ['rejected: your last request was withdrawn', '0.001s', 600_000, 'RATE_LIMITED'],
+  ['rejected', '0.001s', 600_000, 'RATE_LIMITED'],
 ])(
   'the client waits to ask for approval again only after a withdrawal, time permitting (request %s, delay %s, limit %i ms): %s',
   async (how, pause, waitMs, outcome) => {
@@ -14,7 +14,7 @@ it.each([
     const paused = new LastmileError('RATE_LIMITED', message, {
       code: 8,
       performed: 'no',
-      metadata: { retry_after: pause },
+      metadata: { retry_after: pause, cooldown: how },
     });
     const call = vi.fn().mockRejectedValueOnce(paused).mockResolvedValue('signed');
     expect(await awaitApproval(call, {}, waitMs, vi.fn()).catch((error) => error.reason)).toBe(outcome);

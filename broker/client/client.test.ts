@@ -49,12 +49,12 @@ it('has a constant for every reason', () => {
   for (const reason of [...REASONS, 'CLIENT_CLOSED']) expect(LastmileReason[reason]).toBe(reason);
 });
 
-it('returns the whole key set, and never the single key of an older broker', async () => {
+it('returns the whole key set, and never a single key instead', async () => {
   answers('GetPublicKey', { jwk: '{"kid":"b"}', keySet: '{"keys":[{"kid":"a"},{"kid":"b"}]}' });
   expect(await client.getKeySet({ key: 'k' })).toEqual({ keys: [{ kid: 'a' }, { kid: 'b' }] });
   expect(seen).toMatchObject({ withNext: true, withPrevious: true });
   answers('GetPublicKey', { jwk: '{"kid":"b"}' });
-  await expect(client.getKeySet({ key: 'k' })).rejects.toThrow('upgrade every broker');
+  await expect(client.getKeySet({ key: 'k' })).rejects.toThrow('no key set');
 });
 
 it('encodes every byte result', async () => {
@@ -253,9 +253,8 @@ describe('LastmileClient', () => {
     const key = { key: 'k', activeVersion: 1, purpose: 'sign', algorithms: ['ES256'], operations: ['sign'] };
     answers('ListKeys', { keys: [key] });
     await expect(client.listKeys()).resolves.toEqual([key]);
-    // Like an older broker, the fake ignores the names.
-    await expect(client.listKeys({ keys: [key.key] })).resolves.toEqual([key]);
-    await expect(client.listKeys({ keys: ['another'] })).resolves.toEqual([]);
+    await client.listKeys({ keys: [key.key] });
+    expect(seen).toMatchObject({ keys: [key.key] });
     answers('GetReceipt', { receipt: 'c2sp.org/tlog-proof@v1\n', entry: BYTES, leafHash: BYTES });
     await expect(client.getReceipt(7)).resolves.toEqual({
       receipt: 'c2sp.org/tlog-proof@v1\n',

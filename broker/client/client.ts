@@ -92,7 +92,6 @@ import {
   type SealStreamInput,
 } from './sealing.ts';
 import { SignStream } from './sign-stream.ts';
-import { SoleAlgorithm } from './sole-algorithm.ts';
 import type { TrailPage, TrailQuestion } from './trail.ts';
 import {
   checkedInteger,
@@ -104,7 +103,7 @@ import {
 import type { SvidState } from './transport/connection.ts';
 import { invalidRequest, LastmileError } from './transport/errors.ts';
 import type { EvidenceSource } from './transport/identity-options.ts';
-import type { CallOptions, ConnectOptions, Transport, UnaryMethod } from './transport/transport.ts';
+import type { CallOptions, ConnectOptions, Transport } from './transport/transport.ts';
 import {
   certificateMessage,
   certificatePem,
@@ -224,7 +223,6 @@ export interface Lastmile extends Omit<LastmileClient, 'onBehalfOf'> {
 interface ClientSettings {
   readonly onUnknownField?: OnUnknownField;
   readonly dataKeys?: DataKeys;
-  readonly soleAlgorithm?: SoleAlgorithm;
 }
 
 /** A workload's connection. Calls retry transient failures until their deadline, and reject only with `LastmileError`. */
@@ -232,18 +230,13 @@ export class LastmileClient implements AsyncDisposable {
   readonly #transport: Transport;
   readonly #onUnknownField: OnUnknownField;
   readonly #dataKeys: DataKeys;
-  readonly #soleAlgorithm: SoleAlgorithm;
   readonly #closed = new AbortController();
 
   /** Call `connect` to create a client. */
-  constructor(
-    transport: Transport,
-    { onUnknownField = 'ignore', dataKeys, soleAlgorithm }: ClientSettings = {},
-  ) {
+  constructor(transport: Transport, { onUnknownField = 'ignore', dataKeys }: ClientSettings = {}) {
     this.#transport = transport;
     this.#onUnknownField = onUnknownField;
     this.#dataKeys = dataKeys ?? new DataKeys(transport, undefined);
-    this.#soleAlgorithm = soleAlgorithm ?? new SoleAlgorithm();
   }
 
   #checkCall(method: InputMethod, input: unknown, options: unknown): void {
@@ -280,31 +273,13 @@ export class LastmileClient implements AsyncDisposable {
     return new LastmileClient(transport, {
       onUnknownField: this.#onUnknownField,
       dataKeys: this.#dataKeys.forSubject(transport),
-      soleAlgorithm: this.#soleAlgorithm,
     });
   }
 
   /** Signs a message or a digest. `algorithm` is optional if the key has only one. */
   async sign(input: SignParameters, options: CallOptions = {}): Promise<Signed> {
     this.#checkCall('sign', input, options);
-    return signed(await this.#withAlgorithm(SIGN, signRequest(input), options));
-  }
-
-  #withAlgorithm<In extends SignRequest | VerifyRequest, Out extends object>(
-    method: UnaryMethod<In, Out>,
-    request: In,
-    options: CallOptions,
-  ): Promise<Out> {
-    if (request.algorithm !== undefined && request.algorithm !== null) {
-      return this.#transport.unary(method, request, options);
-    }
-    const { key = '', version = 0 } = request;
-    const lookUp = { key, version, all: true, passive: true };
-    return this.#soleAlgorithm.send(
-      key,
-      (algorithm) => this.#transport.unary(method, { ...request, algorithm }, options),
-      async () => (await this.#transport.unary(GET_PUBLIC_KEY, lookUp, options)).algorithms,
-    );
+    return signed(await this.#transport.unary(SIGN, signRequest(input), options));
   }
 
   /** Certifies a version's own OpenPGP key, even before activation. `signature` is the body of the signature packet. */
@@ -340,7 +315,7 @@ export class LastmileClient implements AsyncDisposable {
   ): Promise<Verified> {
     this.#checkCall('verify', input, options);
     const request: VerifyRequest = { ...signRequest(input), signature: input.signature };
-    return verified(await this.#withAlgorithm(VERIFY, request, options));
+    return verified(await this.#transport.unary(VERIFY, request, options));
   }
 
   /** Encrypts up to 64 KiB. For more data, use `seal`. */
@@ -532,11 +507,8 @@ export class LastmileClient implements AsyncDisposable {
   async listKeys(options: CallOptions & { readonly keys?: readonly string[] } = {}): Promise<UsableKey[]> {
     this.#checkOptions('listKeys', options);
     const { keys: given, ...call } = checkedOptions(options);
-    const named = given ?? [];
-    const { keys } = await this.#transport.unary(LIST_KEYS, { keys: named as string[] }, call);
-    // An older broker ignores the names.
-    const wanted = keys.filter(({ key }) => named.length === 0 || named.includes(key));
-    return wanted.map(({ key, activeVersion, purpose, algorithms, operations, pool }) => ({
+    const { keys } = await this.#transport.unary(LIST_KEYS, { keys: (given ?? []) as string[] }, call);
+    return keys.map(({ key, activeVersion, purpose, algorithms, operations, pool }) => ({
       key,
       activeVersion,
       purpose,

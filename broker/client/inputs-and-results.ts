@@ -275,7 +275,7 @@ export interface SignedSshCertificate {
 export interface Receipt {
   /** The inclusion proof, in the format c2sp.org/tlog-proof@v1. */
   readonly receipt: string;
-  /** The entry's exact bytes; the leaf hash is SHA-256(0x00 ‖ entry). Brokers before 0.6.0 withhold one with a failed attempt. */
+  /** The entry's exact bytes; the leaf hash is SHA-256(0x00 ‖ entry). */
   readonly entry: Bytes;
   /** The entry's 32-byte leaf hash. */
   readonly leafHash: Bytes;

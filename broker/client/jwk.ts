@@ -20,6 +20,8 @@ export function readJwk(text: string): Readonly<Record<string, unknown>> {
 export function readKeySet(text: string): KeySet {
   const keys = text === '' ? undefined : readJwk(text)?.['keys'];
   if (Array.isArray(keys)) return { keys };
-  const problem = 'the broker returned no key set: upgrade every broker to 0.6.0 or later';
-  throw new LastmileError('PROTOCOL_MISMATCH', problem, { code: 'INTERNAL', performed: 'no' });
+  throw new LastmileError('PROTOCOL_MISMATCH', 'the broker returned no key set', {
+    code: 'INTERNAL',
+    performed: 'no',
+  });
 }

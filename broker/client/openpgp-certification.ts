@@ -17,9 +17,6 @@ export interface CertifyOpenPgpInput extends Certification {
   readonly algorithm: string;
 }
 
-/** The broker's refusal if it, or an agent on the way, does not know the field. */
-const NO_CONTENT = 'neither message nor digest is given';
-
 export async function certifyOpenPgp(
   input: CertifyOpenPgpInput,
   sign: (request: SignRequest) => Promise<SignResponse__Output>,
@@ -32,12 +29,7 @@ export async function certifyOpenPgp(
     throw invalidRequest('`publicKey`, `userId` and each of `subpackets` must be a Uint8Array');
   }
   const openpgpCertification = { publicKey, userId, signedAt, subpackets };
-  const response = await sign({ key, version, algorithm, openpgpCertification }).catch((error: unknown) => {
-    if (!(error instanceof Error && error.message.includes(NO_CONTENT))) throw error;
-    throw invalidRequest(
-      'certifying a prepared version needs Lastmile 0.4: upgrade the brokers and any running agent',
-    );
-  });
+  const response = await sign({ key, version, algorithm, openpgpCertification });
   const { hashed, digest } = buildCertification(openpgpCertification, algorithm);
   return { ...response, signature: signatureBody(hashed, digest, response.signature) };
 }

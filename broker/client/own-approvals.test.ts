@@ -3,16 +3,11 @@ import { withdrawOnCancel } from './cancellation.ts';
 import { LastmileClient } from './client.ts';
 import { fromServiceError } from './transport/errors.ts';
 
-const clientOfOlderBroker = (...opened) =>
+const failingClient = (...opened) =>
   new LastmileClient({
     openedApprovals: new Set(opened),
     unary: () => Promise.reject(fromServiceError({ code: 12, details: '' })),
   });
-
-it('listApprovals and withdrawApproval report that the broker is too old if it lacks these methods', async () => {
-  await expect(clientOfOlderBroker().listApprovals()).rejects.toThrow('too old');
-  await expect(clientOfOlderBroker().withdrawApproval('a1')).rejects.toThrow('too old');
-});
 
 it.each([
   [true, ['a1'], [[expect.stringContaining('could not withdraw')]]],
@@ -23,7 +18,7 @@ it.each([
   async (isCancelled, opened, lines) => {
     const report = vi.fn();
     const listeners = process.listenerCount('SIGTERM');
-    await withdrawOnCancel(clientOfOlderBroker(...opened), report)(isCancelled);
+    await withdrawOnCancel(failingClient(...opened), report)(isCancelled);
     expect(report.mock.calls).toEqual(lines);
     expect(process.listenerCount('SIGTERM')).toBe(listeners);
   },

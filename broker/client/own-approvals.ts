@@ -1,6 +1,5 @@
 /** Lists and withdraws a workload's own approval requests. */
 
-import { LastmileError } from './transport/errors.ts';
 import type { CallOptions, Transport } from './transport/transport.ts';
 import { unaryMethod } from './unary-method.ts';
 
@@ -11,7 +10,7 @@ export interface OwnApproval {
   readonly state: string;
   readonly operation: string;
   readonly key: string;
-  /** The one key version that the request covers. 0 if the broker is too old to report it. */
+  /** The one key version that the request covers. */
   readonly keyVersion: number;
   readonly approvals: number;
   readonly approvalsNeeded: number;
@@ -30,7 +29,7 @@ const WITHDRAW = unaryMethod<{ id: string; unlessNeeded: boolean }, { approval: 
 );
 
 export async function listApprovals(transport: Transport, options: CallOptions): Promise<OwnApproval[]> {
-  return (await transport.unary(LIST, {}, options).catch(explainOlderBroker)).approvals;
+  return (await transport.unary(LIST, {}, options)).approvals;
 }
 
 export async function withdrawApproval(
@@ -39,9 +38,7 @@ export async function withdrawApproval(
   options: CallOptions,
   unlessNeeded = false,
 ): Promise<OwnApproval> {
-  const { approval } = await transport
-    .unary(WITHDRAW, { id, unlessNeeded }, options)
-    .catch(explainOlderBroker);
+  const { approval } = await transport.unary(WITHDRAW, { id, unlessNeeded }, options);
   transport.openedApprovals.delete(id);
   return approval;
 }
@@ -51,11 +48,4 @@ export async function withdrawOpenedApprovals(transport: Transport, options: Cal
   // The caller is about to exit, so one failure must not cut the other calls short.
   await Promise.allSettled(calls);
   return (await Promise.all(calls)).filter(({ state }) => state === 'withdrawn').map(({ id }) => id);
-}
-
-function explainOlderBroker(cause: LastmileError): never {
-  if (cause.code !== 'UNIMPLEMENTED') throw cause;
-  const text =
-    "this broker is too old to list or withdraw a workload's approval requests: upgrade it, or ask an approver to reject them";
-  throw new LastmileError(cause.reason, text, { code: cause.code, performed: 'no', cause });
 }

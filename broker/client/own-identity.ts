@@ -41,7 +41,7 @@ export interface Identity {
     | undefined;
   /** True if the request carried a valid proof. */
   readonly proven: boolean;
-  /** The caller's roles on the control listener. Absent if it has none, or the broker is older than 0.4.0. */
+  /** The caller's roles on the control listener. Absent if it has none. */
   readonly roles?: readonly string[];
   /** The allow rules that name the workload. `missing` lists a rule's identity requirements that are not met. */
   readonly rules: readonly {

@@ -40,11 +40,11 @@ export type SignJwtInput = TypedKey &
   JwtContent & {
     /** The `typ` header parameter, such as `at+jwt`. Defaults to `JWT`. */
     readonly type?: string;
-    /** Sets `kid` to the SHA-256 of the SubjectPublicKeyInfo, as Kubernetes does. A 0.2.0 broker ignores it. */
+    /** Sets `kid` to the SHA-256 of the SubjectPublicKeyInfo, as Kubernetes does. */
     readonly spkiKid?: boolean;
-    /** A DER certificate of the signing key. Adds the headers `x5t` and `x5t#S256`. A 0.2.0 broker ignores it. */
+    /** A DER certificate of the signing key. Adds the headers `x5t` and `x5t#S256`. */
     readonly certificate?: Uint8Array;
-    /** Adds the public key as the header `jwk`, for DPoP (RFC 9449). A 0.2.0 broker ignores it. */
+    /** Adds the public key as the header `jwk`, for DPoP (RFC 9449). */
     readonly embedJwk?: boolean;
   };
 
@@ -113,7 +113,6 @@ export function jwtMessage(input: SignJwtInput): SignJwtRequest {
     ...(input.spkiKid && { spkiKid: true }),
   };
   if (payload !== undefined) {
-    // An older broker ignores `payload`, and would sign the claims instead. Without claims it refuses the request.
     if ((claims ?? lifetimeSeconds ?? input.notBefore) !== undefined)
       throw invalidRequest(
         '`payload` has its own claims and times: omit `claims`, `lifetimeSeconds` and `notBefore`',

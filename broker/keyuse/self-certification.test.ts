@@ -8,7 +8,6 @@ import { type Person, SETTLE } from '../../test/fakes/approvals/approval-fixture
 import { RepeatFixture } from '../../test/fakes/key-use/idempotency-fixture.ts';
 import { API, failureOf } from '../../test/fakes/key-use/key-use-fixture.ts';
 import { findCoverageGap } from '../approvals/request/coverage.ts';
-import { certifyOpenPgp } from '../client/openpgp-certification.ts';
 import { KeyConsumers } from '../keys/consumers/key-consumers.ts';
 import { buildCertification } from '../proto/openpgp-certification.ts';
 import { hashedKey, keyMaterial, subpacket, trailerOf, uint } from '../proto/openpgp-format.ts';
@@ -183,11 +182,4 @@ it('keeps a grant to one version, and to certifications until that is active', a
   await broker.call('Sign', request('a/grant'));
   expect((await refusal({ ...raw, version: 2 })).reason).toBe('KEY_UNUSABLE');
   expect(await broker.call('Sign', raw)).toMatchObject({ version: 1 });
-});
-
-it('tells an SDK caller to upgrade a broker that ignores the field', async () => {
-  const { openpgpCertification, ...known } = request();
-  await expect(
-    certifyOpenPgp({ ...known, ...openpgpCertification }, () => broker.call('Sign', known) as never),
-  ).rejects.toThrow('upgrade the brokers');
 });

@@ -1,7 +1,6 @@
 /** Creates and verifies signatures by a workload's own key, such as Attest's `key_signature`. */
 
-import { constants, type KeyObject, type SigningOptions, sign, verify } from 'node:crypto';
-import { hash } from './hash.ts';
+import { constants, hash, type KeyObject, type SigningOptions, sign, verify } from 'node:crypto';
 
 /** A key's JWS signature parameters (RFC 7518, section 3; RFC 9864). */
 interface KeyAlgorithm {

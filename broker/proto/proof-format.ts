@@ -1,6 +1,6 @@
 /** Defines the proof format that the SDK and the broker share. See docs/reference/credentials-and-proofs.md. */
 
-import { hash } from './hash.ts';
+import { hash } from 'node:crypto';
 
 export const PROOF_TYPE = 'dpop+jwt';
 

@@ -1,6 +1,6 @@
 /** Defines the limits and the subject format of signed statements, which the client and the broker share. */
 
-import { hash } from './hash.ts';
+import { hash } from 'node:crypto';
 
 /** In one Attest request. */
 export const MAX_STATEMENTS = 4;

@@ -8,17 +8,13 @@ import { dirname, join } from 'node:path';
 import { setTimeout as pause } from 'node:timers/promises';
 import { afterAll, beforeAll, expect, it, vi } from 'vitest';
 import { parse } from 'yaml';
-import { LastmileClient } from '../../broker/client/client.ts';
 import { pathWithAgent } from '../fakes/agent/agent.ts';
 import { Guide } from '../fakes/commands/guide.ts';
 import { createTpmCa, issueEkCertificate } from '../fakes/identity/ek-certificate.ts';
-import { FakeAttestation } from '../fakes/identity/fake-attestation.ts';
-import { SvidIssuer } from '../fakes/identity/svid-files.ts';
 import { type Swtpm, startSwtpm } from '../fakes/identity/swtpm.ts';
 import { type RunningInstance, startInstance } from '../fakes/instance/instance.ts';
 import { PAYMENTS, refusal, workload } from '../fakes/instance/instance-clients.ts';
 import { putFile } from '../fakes/instance-config.ts';
-import { TransportFixture } from '../fakes/network/transport-fixture.ts';
 
 const ca = await createTpmCa();
 let instance: RunningInstance;
@@ -153,18 +149,4 @@ it("a client attests again after a rule's max_age, and is denied once a PCR has 
       }),
     { timeout: 120_000, interval: 1000 },
   );
-});
-
-it("the SDK reports that the broker is too old for TPM attestation if the broker's challenge ignores the client's TPM keys", async ({
-  onTestFinished,
-}) => {
-  const fixture = await TransportFixture.start(await SvidIssuer.create());
-  onTestFinished(() => fixture.stop());
-  const older = new FakeAttestation(fixture.broker);
-  const transport = await fixture.open({ evidence: { from: 'tpm', tcti: tpm.tcti }, deadlineMs: 60_000 });
-  expect(await refusal(new LastmileClient(transport).generateRandom(1))).toMatchObject({
-    reason: 'PROTOCOL_MISMATCH',
-    message: expect.stringContaining('too old for hardware evidence'),
-  });
-  expect(older.attempts).toBe(0);
 });

@@ -25,7 +25,7 @@ export async function withFormatHint<T>(
     return await response;
   } catch (error) {
     if (!(error instanceof LastmileError) || !FORMAT_REASONS.includes(error.reason)) throw error;
-    // A broker from 0.6.0 on may have named the call already.
+    // The broker names the call itself, unless the request was too large to reach it.
     if (error.message.includes('envelope')) throw error;
     const hint = hintFor(ciphertext, callForEnvelopes);
     if (hint === undefined) throw error;

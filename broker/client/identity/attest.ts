@@ -11,7 +11,7 @@ import { isRetryable, LastmileError, Retryable } from '../transport/errors.ts';
 import type { EvidenceSource, IdentityOptions } from '../transport/identity-options.ts';
 import type { CallContext } from '../transport/retry.ts';
 import { fetchJwt, type Jwt } from './evidence.ts';
-import { answerChallenge, isHardware, olderBroker } from './hardware.ts';
+import { answerChallenge, isHardware } from './hardware.ts';
 import { type Statement, statementsToSend } from './statements.ts';
 
 const SERVICE = '/lastmile.v1.Attestation';
@@ -95,9 +95,6 @@ export async function attest(
   });
 }
 
-/** How releases without hardware evidence reject it. */
-const UNKNOWN_KIND = 'the kind of evidence must be `jwt-svid` or `oidc`';
-
 const TRANSIENT_REASONS: readonly string[] = [
   'DEADLINE_EXCEEDED',
   'CANCELLED',
@@ -106,7 +103,7 @@ const TRANSIENT_REASONS: readonly string[] = [
 ];
 
 /** Converts an attestation failure into the waiting call's error. That call was never sent, so `performed` is `no`. */
-export function toCallError(cause: unknown, hasHardware: boolean, hasStatements: boolean): LastmileError {
+export function toCallError(cause: unknown): LastmileError {
   if (!(cause instanceof LastmileError))
     return new LastmileError('INTERNAL', `cannot attest: ${String(cause)}`, {
       code: 'INTERNAL',
@@ -114,13 +111,6 @@ export function toCallError(cause: unknown, hasHardware: boolean, hasStatements:
       cause,
     });
   const { reason, message, code, metadata } = cause;
-  // Only older brokers refuse these kinds, and they send no field.
-  if (hasStatements && message.startsWith('the kind of evidence must be'))
-    return new LastmileError('PROTOCOL_MISMATCH', 'the broker is too old for statements: upgrade it', {
-      code: 'UNIMPLEMENTED',
-      performed: 'no',
-    });
-  if (hasHardware && message === UNKNOWN_KIND) return olderBroker();
   const error = new LastmileError(reason, message, { code, metadata, performed: 'no', cause });
   return TRANSIENT_REASONS.includes(reason) || isRetryable(cause, true) ? new Retryable(error) : error;
 }

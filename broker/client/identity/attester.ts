@@ -271,7 +271,7 @@ export class Attester implements Routes {
       });
       this.#failure = undefined;
     } catch (cause) {
-      const error = toCallError(cause, this.#hasHardware, this.#statements !== undefined);
+      const error = toCallError(cause);
       const now = this.#clocks.now();
       this.#failure = {
         error,

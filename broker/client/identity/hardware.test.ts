@@ -120,12 +120,6 @@ describe('hardware evidence sources', () => {
     await expect.poll(() => existsSync(process), { timeout: 30_000 }).toBe(false);
   });
 
-  test('reports that the broker is too old if it does not recognise hardware evidence', async () => {
-    const message = 'the kind of evidence must be `jwt-svid` or `oidc`';
-    broker.onAttest = () => Promise.reject(refusal('EVIDENCE_INVALID', 'no', message));
-    await expect(use(await open())).rejects.toThrow('the broker is too old for hardware evidence');
-  });
-
   test("client profiles and agent settings resolve an evidence command's relative path, but not its arguments or a bare name", async () => {
     const sources = ['bin/quote', 'quote'].map((name) => ({ ...shell(''), command: [name, 'a/b'] }));
     const commands = (base: string) => [

@@ -27,11 +27,6 @@ export function hardwareSources({ evidence = [] }: IdentityOptions): HardwareEvi
   return [evidence].flat().filter(isHardware);
 }
 
-export function olderBroker(feature = 'hardware evidence'): LastmileError {
-  const text = `the broker is too old for ${feature}: upgrade it, or remove that source from \`evidence\``;
-  return new LastmileError('PROTOCOL_MISMATCH', text, { code: 'UNIMPLEMENTED', performed: 'no' });
-}
-
 /** Fetches a challenge, and returns it with the evidence of each hardware source. @throws LastmileError */
 export async function answerChallenge(
   getChallenge: (tpmKeys: Buffer | undefined) => Promise<GetChallengeResponse__Output>,
@@ -77,7 +72,6 @@ export async function answerChallenge(
           tpmEncryptedSecret: encryptedSecret,
           tpmPcrs: pcrs,
         } = response;
-        if (credentialBlob.length === 0) throw olderBroker();
         const activation = { credentialBlob, encryptedSecret, pcrs };
         return { kind: 'tpm', content: await from('the TPM', () => tpm!.evidence(activation, binding)) };
       }
@@ -116,10 +110,7 @@ async function offerEachEk(
         !/^EVIDENCE_(UNTRUSTED|EXPIRED|INVALID|UNAVAILABLE)$/.test(error.reason)
       )
         throw error;
-      // Release 0.2.0 rejects an EK without a certificate in these words.
-      refusal ??= error.message.startsWith('`ekCertificates`')
-        ? olderBroker('an EK without a certificate')
-        : error;
+      refusal ??= error;
     }
   }
   if (!hasOtherEks) throw refusal;

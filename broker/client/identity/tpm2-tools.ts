@@ -86,7 +86,7 @@ export async function withTools<T>(
 
 /** The lock is an abstract socket, which works across processes and which the kernel releases after a crash. */
 async function acquireLock(tcti: string, signal: AbortSignal | undefined): Promise<Server> {
-  // The name fills `sun_path`, because processes of earlier releases take the same lock under that name.
+  // Every process that shares the TPM must use exactly this name, which fills `sun_path`.
   const name = `\0lastmile-tpm-${createHash('sha256').update(tcti).digest('hex')}`.padEnd(108, '-');
   for (const deadline = performance.now() + TIMEOUT_MS; performance.now() < deadline;) {
     const server = createServer((socket) => socket.destroy()).listen({ path: name, exclusive: true });

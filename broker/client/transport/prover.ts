@@ -157,7 +157,7 @@ function unsealed<Out extends { readonly sealedPlaintext?: string }>(response: O
   } catch (cause) {
     throw new LastmileError(
       'PROTOCOL_MISMATCH',
-      'the plaintext is not sealed to this request: the broker is too old for proofs, or its gateway altered the request or response',
+      'the plaintext is not sealed to this request: the gateway may have altered the request or response',
       { code: 'INTERNAL', performed: 'unknown', cause },
     );
   }

@@ -92,20 +92,14 @@ it('stops waiting and throws APPROVAL_REQUIRED when the deadline is near', async
   await expect(waitThrough([stillOpen], 2000)).rejects.toBe(stillOpen);
 });
 
-it.each([
-  ['wait before requesting approval again: rejected', {}],
-  ['other words', { cooldown: 'rejected' }],
-])(
-  'does not request approval again if an approver rejected the request while the broker was unreachable (%s)',
-  async (message, field) => {
-    const pause = new LastmileError('RATE_LIMITED', message, {
-      performed: 'no',
-      metadata: { retry_after: '0s', ...field },
-    });
-    await expect(waitThrough([failure('BROKER_UNREACHABLE'), pause])).rejects.toBe(pause);
-    expect(await waitThrough([pause])).toBe('signed');
-  },
-);
+it('does not request approval again if an approver rejected the request while the broker was unreachable', async () => {
+  const pause = new LastmileError('RATE_LIMITED', 'wait', {
+    performed: 'no',
+    metadata: { retry_after: '0s', cooldown: 'rejected' },
+  });
+  await expect(waitThrough([failure('BROKER_UNREACHABLE'), pause])).rejects.toBe(pause);
+  expect(await waitThrough([pause])).toBe('signed');
+});
 
 it("includes the approval ID in the error if the workload's identity token expires while it waits for approval", async () => {
   const errors = [stillOpen, failure('BROKER_UNREACHABLE'), failure('EVIDENCE_EXPIRED')];

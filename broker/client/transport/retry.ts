@@ -193,13 +193,7 @@ function resumesWait(error: unknown, { waitsForApproval, deadlineAt, signal }: C
 
 /** Returns how the last approval request ended, `rejected` or `withdrawn`, if `error` reports the cooldown after it. */
 export function approvalCooldown(error: unknown): string | undefined {
-  if (!(error instanceof LastmileError)) return undefined;
-  const { cooldown } = error.metadata;
-  if (cooldown !== undefined) return cooldown;
-  // Brokers before 0.4.0 send only the sentence.
-  const sentence = 'wait before requesting approval again';
-  if (!error.message.startsWith(sentence)) return undefined;
-  return error.message.startsWith(`${sentence}: your last request was withdrawn`) ? 'withdrawn' : 'rejected';
+  return error instanceof LastmileError ? error.metadata['cooldown'] : undefined;
 }
 
 /** True if a timeout that happens now is not due to the call's own deadline. */

@@ -50,8 +50,8 @@ export interface ConnectOptions extends IdentityOptions {
   /** Lets `seal` and `open` reuse data keys. Such uses are not audited, and a freeze reaches them up to `maxAgeMs` late. */
   readonly dataKeyCache?: DataKeyCacheOptions | undefined;
   /**
-   * What `seal` writes with an AES key. Version 4 keeps wrapped data keys apart from the results of `encrypt`, and needs
-   * readers of 0.6.0 or later. Defaults to 4. An RSA key always uses 3.
+   * What `seal` writes with an AES key. Version 4 keeps wrapped data keys apart from the results of `encrypt`.
+   * Defaults to 4. An RSA key always uses 3.
    */
   readonly envelopeVersion?: 3 | 4 | undefined;
   /** Makes `open` reject version 3 under an AES key, which a result of `encrypt` can forge. Not with `envelopeVersion: 3`. */
@@ -379,14 +379,13 @@ export class Transport {
   }
 }
 
-/** An older broker ignores the context, so its result must not be used. */
+/** A result that is not bound to the requested context must not be used. */
 function withContextBound<Out extends object>(response: Out): Out {
   if ('encryptionContextBound' in response && response.encryptionContextBound === true) return response;
-  throw new LastmileError(
-    'PROTOCOL_MISMATCH',
-    'the broker ignored the encryption context: upgrade every broker',
-    { code: 'INTERNAL', performed: 'yes' },
-  );
+  throw new LastmileError('PROTOCOL_MISMATCH', 'the broker ignored the encryption context', {
+    code: 'INTERNAL',
+    performed: 'yes',
+  });
 }
 
 function encoded<In extends object>(codec: Codec<In, never>, request: In): Buffer {

@@ -157,7 +157,8 @@ export function standInBroker() {
         throw new LastmileError('REQUEST_INVALID', 'no public key', { performed: 'no' });
       const pem = versions[version - 1]!.export({ type: 'spki', format: 'pem' });
       const next = upcoming && { version: active + 1, jwks: [upcoming.export({ format: 'jwk' })] };
-      return { version, algorithms, pem, otherJwks, next, ...rotation };
+      const activeVersions = versions.slice(0, active).map((_, at) => at + 1);
+      return { version, algorithms, pem, otherJwks, next, activeVersions, ...rotation };
     }),
     confirmKeyVersion: vi.fn(async (_input: object) => undefined),
     sign: vi.fn(async ({ key }: { key: string }, _options: { signal: AbortSignal }) => ({

@@ -79,11 +79,6 @@ describe('DPoP', () => {
     respond = (_, response) => response.end('{"access_token":"t","token_type":"Bearer"}');
     await expect(get(oauthToken, '--dpop')).rejects.toThrow('did not bind the token');
   });
-
-  it('asks for a broker upgrade if the broker omits the public key from the DPoP proof header', async () => {
-    signJwt.mockResolvedValueOnce({ jwt: JWT }).mockResolvedValueOnce({ jwt: 'e30.e30.AA' });
-    await expect(get(oauthToken, '--dpop')).rejects.toThrow('upgrade it');
-  });
 });
 
 describe.each([

@@ -26,7 +26,7 @@ export function jwtMethods(agent: Agent, key: string, stopped: AbortSignal): Met
     throw new UsageError('--jwt-max-lifetime: Kubernetes needs 10m or more');
   if (refreshHintSeconds < 1) throw new UsageError('--jwt-refresh: give 1s or more');
   const fileKeys = new Map(agent.settings.list('jwt-verify-key').flatMap(readKeyFile));
-  // An API server that still uses those files finds a key only by its SPKI hash, and a 0.2.0 agent only by thumbprint.
+  // An API server that still uses those files finds a key only by its SPKI hash.
   const spkiKid = fileKeys.size > 0;
   const watched = new SigningKey(agent, key, stopped);
   // Given no keys, kube-apiserver keeps its previous ones, even a compromised one. This key, whose private key is
@@ -63,10 +63,8 @@ export function jwtMethods(agent: Agent, key: string, stopped: AbortSignal): Met
         within(caller, { context: { tool: 'kube-apiserver' } }),
       );
       // kube-apiserver fetches the keys when it sees a new `kid`. After a rotation without overlap, the watch may lag.
-      const current = await watched.snapshot(caller, version);
+      await watched.snapshot(caller, version);
       const [header = '', , signature] = jwt.split('.');
-      if (spkiKid && hasKid(current.versions, JSON.parse(Buffer.from(header, 'base64url').toString()).kid))
-        throw invalidRequest('--jwt-verify-key needs a broker newer than 0.2.0: upgrade the broker');
       return { header, signature };
     },
   };

@@ -6,7 +6,7 @@
 import type { WatchedKey } from '../../client.ts';
 
 export class KeyIds {
-  /** The latest time seen for each version. A lagging broker reports an earlier one, and a 0.2.0 broker none. */
+  /** The latest time seen for each version. A lagging broker reports an earlier one. */
   readonly #times = new Map<number, number>();
 
   of({ key, versions }: WatchedKey, version: number): string {
@@ -19,7 +19,7 @@ export class KeyIds {
       .map(({ stateSince }) => stateSince?.getTime() ?? 0);
     const time = Math.max(this.#times.get(version) ?? 0, ...times);
     this.#times.set(version, time);
-    // No separator: a 0.2.0 agent at another API server decrypts only if digits alone follow the @.
+    // Kubernetes stores this ID with its data, so the format is fixed: only digits follow the @.
     return `${key}@${version}${time || ''}`;
   }
 }

@@ -214,14 +214,6 @@ describe('a cluster migrated from service account key files', () => {
     },
   );
 
-  test('Sign fails with an upgrade hint if the broker ignores the request to use the SPKI hash as `kid`', async () => {
-    const header = Buffer.from('{"kid":"kid-1"}').toString('base64url');
-    const signJwt = async () => ({ jwt: `${header}.e30.signature`, version: 1 });
-    const { call, publish } = await start({ signJwt }, verifyKey(pem(rsa)));
-    publish([imported]);
-    await expect(call(`${SIGNER}/Sign`, fields('e30'))).rejects.toThrow('upgrade the broker');
-  });
-
   test.each([
     ['no key', 'text', 'has no PEM key'],
     ['a truncated key', pem(rsa) + pem(rsa).slice(0, 200), 'line 10 is not'],

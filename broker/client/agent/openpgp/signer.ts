@@ -133,7 +133,7 @@ export class Signer {
     const algorithm = this.#algorithm;
     const fields = { publicKey: this.publicKey.body, userId, signedAt: this.#time, subpackets };
     if (state !== 'pre-activation') {
-      // A digest also works with a 0.3 broker, and with every subpacket of an imported certificate.
+      // A digest also works with every subpacket of an imported certificate.
       const { hashed, digest } = buildCertification(fields, algorithm);
       return this.#signDigest(hashed, digest);
     }

@@ -14,7 +14,7 @@ import { isSupported, KeyVersions } from './versions.ts';
 
 /** A search reuses a listing of this age, because tools search many times in a row. */
 const FRESH_MS = 5000;
-/** Keys with certificates are polled. A 0.2.0 broker would take a watch as an acknowledgement of every version. */
+/** Keys with certificates are polled at this interval. */
 const POLL_MS = 2000;
 const POLLS_SKIPPED_AFTER_FAILURE = 4;
 /** Lets the rotation of a key without a certificate proceed while no application searches. */

@@ -54,7 +54,7 @@ export class KeyVersions {
   async update(certificates: readonly X509Certificate[]): Promise<boolean> {
     const published = await this.#publicKey({ passive: true });
     if (published === undefined) return false;
-    const { version, next, activeVersions } = published;
+    const { version, next, activeVersions = [] } = published;
     if (this.#fetched.set(version, keyVersion(published)).get(version) === undefined) {
       this.#warn(
         `${this.#key} is not shown: it has a different key pair on each token; use a replicated key`,
@@ -65,17 +65,15 @@ export class KeyVersions {
       { length: Math.min(version - 1, MAX_EARLIER_VERSIONS) },
       (_, at) => version - 1 - at,
     );
-    // A 0.2.0 broker does not say which versions are active.
-    const active = [version, ...(activeVersions ?? earlier)];
+    const active = [version, ...activeVersions];
     for (const one of [
       ...active,
       ...(certificates.length > 0 ? earlier : []),
       ...(next ? [next.version] : []),
     ]) {
       const known = this.#fetched.get(one);
-      if (known ? known.algorithms.length > 0 : this.#fetched.has(one) && !activeVersions?.includes(one))
-        continue;
-      // Such a broker would take a request for the next version as its acknowledgement.
+      if (known && known.algorithms.length > 0) continue;
+      if (!known && this.#fetched.has(one) && !activeVersions.includes(one)) continue;
       const found =
         one === next?.version
           ? nextVersion(published)

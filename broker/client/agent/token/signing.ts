@@ -15,15 +15,11 @@ export function jwtPart(jwt: string, part: 0 | 1): Record<string, unknown> {
 }
 
 export async function signJwt(agent: Agent, input: SignJwtInput, artefact: string): Promise<SignedJwt> {
-  const signed = await agent.call(
+  return await agent.call(
     `token: sign with ${input.key}`,
     (client, options) => client.signJwt(input, options),
     { context: { artefact } },
   );
-  const header = input.embedJwk ? 'jwk' : input.certificate && 'x5t';
-  if (header && !(header in jwtPart(signed.jwt, 0)))
-    throw new Error(`the broker cannot add the JWT header \`${header}\`: upgrade it`);
-  return signed;
 }
 
 /** @throws if a signature could come from any of several key pairs, which no certificate or bound token can follow */
