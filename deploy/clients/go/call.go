@@ -89,7 +89,7 @@ func call[In, Out proto.Message](ctx context.Context, c *Client, request In, sen
 		return none, withFormatHint(err, ciphertext)
 	}
 	if ignoresEncryptionContext(request, response) {
-		return none, withheld(ReasonProtocolMismatch, "the broker ignored the encryption context: upgrade every broker")
+		return none, withheld(ReasonProtocolMismatch, "the broker ignored the encryption context")
 	}
 	return response, nil
 }
@@ -125,7 +125,7 @@ func (c *Client) attempt(ctx context.Context, send func(route) *Error) *Error {
 }
 
 func setRequestID(request proto.Message) {
-	// Brokers before 0.5.0 would return the same secret to whoever repeats the ID.
+	// A generated secret is handed out once, so its request has no ID to repeat.
 	switch generate := request.(type) {
 	case *pb.GenerateDataKeyRequest:
 		generate.RequestId = nil

@@ -98,8 +98,7 @@ func (c *Client) GetKeySet(ctx context.Context, key string) ([]byte, error) {
 		return nil, err
 	}
 	if response.KeySet == "" {
-		message := "the broker returned no key set: upgrade every broker to 0.6.0 or later"
-		return nil, &Error{Reason: ReasonProtocolMismatch, Performed: PerformedNo, Message: message}
+		return nil, &Error{Reason: ReasonProtocolMismatch, Performed: PerformedNo, Message: "the broker returned no key set"}
 	}
 	return []byte(response.KeySet), nil
 }

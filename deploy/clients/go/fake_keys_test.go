@@ -140,7 +140,7 @@ func (k vectorKey) decrypt(r *pb.DecryptRequest) ([]byte, error) {
 
 func (b *keyBroker) ListKeys(_ context.Context, r *pb.ListKeysRequest) (*pb.ListKeysResponse, error) {
 	b.lookups.Add(1)
-	// An older broker also lists keys that the request does not name.
+	// The client must find the key by its name.
 	return &pb.ListKeysResponse{Keys: []*pb.UsableKey{{Key: "other"}, {Key: r.Keys[0], Algorithms: []string{b.listed.Load().Algorithm}}}}, nil
 }
 

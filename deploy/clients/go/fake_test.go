@@ -160,7 +160,7 @@ func clientOf(t *testing.T, broker pb.KeyUseServer, with ...Option) *Client {
 	return must(s.connect(map[string]any{"target": s.serve(broker, presenting(issue(s.ca, testBroker)))}, with...))
 }
 
-// fakeBroker records its unary requests. It ignores encryption contexts, as an old broker does.
+// fakeBroker records its unary requests. It ignores encryption contexts.
 type fakeBroker struct {
 	pb.UnimplementedKeyUseServer
 	stream func(pb.KeyUse_SignStreamServer) error
@@ -209,7 +209,7 @@ func (b *fakeBroker) SignCertificate(_ context.Context, r *pb.SignCertificateReq
 	return &pb.SignCertificateResponse{}, b.record(r.RequestId)
 }
 
-// GetPublicKey returns no key set, as an old broker does.
+// GetPublicKey returns no key set.
 func (b *fakeBroker) GetPublicKey(context.Context, *pb.GetPublicKeyRequest) (*pb.GetPublicKeyResponse, error) {
 	return &pb.GetPublicKeyResponse{Jwk: "{}"}, nil
 }

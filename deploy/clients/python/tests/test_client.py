@@ -48,7 +48,7 @@ class RequestTest(InstanceTest):
     def test_returns_a_whole_key_set_or_an_error(self):
         broker = self.broker()
         client = self.connect(broker)
-        self.assertIn("upgrade", self.fails("PROTOCOL_MISMATCH", client.get_key_set, "k").message)
+        self.assertIn("no key set", self.fails("PROTOCOL_MISMATCH", client.get_key_set, "k").message)
         broker.answers["GetPublicKey"] = lambda *_: {"key_set": '{"keys":[]}'}
         self.assertEqual(client.get_key_set("k").jwks, '{"keys":[]}')
         self.assertEqual(broker.calls[-1][1], api.GetPublicKeyRequest(key="k", with_next=True, with_previous=True))

@@ -21,7 +21,7 @@ CANCELLED: contextvars.ContextVar[threading.Event | None] = contextvars.ContextV
 _UNARY_METHODS = [
     method.name for method in api.DESCRIPTOR.services_by_name["KeyUse"].methods if not method.server_streaming
 ]
-# These get no request ID, because brokers before 0.5.0 would hand out the same secret again.
+# A generated secret is handed out once, so these get no request ID to repeat.
 _GENERATES_SECRET = ("GenerateDataKey", "GenerateRandom")
 
 
@@ -62,17 +62,16 @@ class Caller:
         try:
             response = call.run(lambda: self._attempt(method, request, deadline))
         except LastmileError as error:
-            # Newer brokers give this advice themselves.
+            # The broker gives this advice itself, unless the request was too large to reach it.
             advice = right_call_for(ciphertext)
             if advice and " envelope" not in error.message:
                 message = f"{error.message}; {advice}"
                 raise LastmileError(error.reason, message, error.performed, error.metadata, error.retry_after) from None
             raise
         if getattr(request, "encryption_context", None) and not response.encryption_context_bound:
-            message = "the broker ignored the encryption context: upgrade every broker"
-            raise LastmileError("PROTOCOL_MISMATCH", message, "yes")
+            raise LastmileError("PROTOCOL_MISMATCH", "the broker ignored the encryption context", "yes")
         if getattr(request, "with_previous", False) and not response.key_set:
-            raise LastmileError("PROTOCOL_MISMATCH", "the broker returned no key set: upgrade every broker to 0.6.0")
+            raise LastmileError("PROTOCOL_MISMATCH", "the broker returned no key set")
         return response
 
     def _attempt(self, method: str, request: Message, deadline: float) -> Any:

@@ -285,7 +285,7 @@ class Client:
     def get_key_set(self, key: str, *, timeout: float | None = None) -> KeySet:
         """Returns every version that a verifier should accept: the previous ones, the active one and the next.
 
-        It makes the caller a consumer for which a rotation waits. A broker before 0.6.0 gives PROTOCOL_MISMATCH.
+        It makes the caller a consumer for which a rotation waits.
         """
         response = self._call("GetPublicKey", {"timeout": timeout}, key=key, with_next=True, with_previous=True)
         return KeySet(response.key_set)

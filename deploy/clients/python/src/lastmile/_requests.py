@@ -66,7 +66,6 @@ def jwt_fields(
         if claims is None or lifetime_seconds is None:
             raise invalid_request("give either `claims` and `lifetime_seconds`, or `payload`")
         return {"claims": _json(claims, "claims"), "lifetime_seconds": lifetime_seconds}
-    # An older broker ignores `payload`, and would sign the claims instead.
     if claims is not None or lifetime_seconds is not None:
         raise invalid_request("`payload` has its own claims and times: omit `claims` and `lifetime_seconds`")
     return {"payload": _json(payload, "payload") if isinstance(payload, Mapping) else payload}

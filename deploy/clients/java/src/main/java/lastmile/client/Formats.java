@@ -44,7 +44,7 @@ final class Formats {
     try {
       return directCall.get();
     } catch (LastmileException error) {
-      // Brokers from 0.6.0 on give the hint themselves.
+      // The broker gives the hint itself, unless the request was too large to reach it.
       if (error.is(Reasons.CIPHERTEXT_REJECTED) && error.getMessage().contains("envelope")) {
         throw error;
       }

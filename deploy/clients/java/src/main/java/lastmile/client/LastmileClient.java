@@ -253,9 +253,7 @@ public final class LastmileClient implements AutoCloseable {
         GetPublicKeyRequest.newBuilder().setKey(key).setWithPrevious(true).setWithNext(true);
     String keySet = transport.call(request, GetPublicKeyResponse.class, options).getKeySet();
     if (keySet.isEmpty()) {
-      throw LastmileException.unsent(
-          Reasons.PROTOCOL_MISMATCH,
-          "the broker returned no key set: upgrade every broker to 0.6.0 or later");
+      throw LastmileException.unsent(Reasons.PROTOCOL_MISMATCH, "the broker returned no key set");
     }
     return keySet;
   }

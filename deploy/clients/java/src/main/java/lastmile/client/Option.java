@@ -52,7 +52,7 @@ public final class Option {
     return new Option("version", "version", version);
   }
 
-  /** Names the JOSE algorithm. Needed if the key has several, and by brokers before 0.5.0. */
+  /** Names the JOSE algorithm. Needed if the key has several. */
   public static Option algorithm(String algorithm) {
     return new Option("algorithm", "algorithm", algorithm);
   }

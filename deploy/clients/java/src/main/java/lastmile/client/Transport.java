@@ -64,7 +64,7 @@ final class Transport {
   }
 
   private static void setRequestId(Message.Builder request) {
-    // With an ID, a broker before 0.5.0 would hand out the same secret again.
+    // A generated secret is handed out once, so its request has no ID to repeat.
     if (request instanceof GenerateDataKeyRequest.Builder dataKey) {
       dataKey.clearRequestId();
     } else if (request instanceof GenerateRandomRequest.Builder random) {
@@ -96,12 +96,11 @@ final class Transport {
     }
   }
 
-  /** An older broker ignores the encryption context, so its result must not be used. */
+  /** A result that is not bound to the requested encryption context must not be used. */
   private static void requireContextBound(Message response) {
     if (!Boolean.TRUE.equals(field(response, "encryption_context_bound"))) {
       throw LastmileException.withheld(
-          Reasons.PROTOCOL_MISMATCH,
-          "the broker ignored the encryption context: upgrade every broker");
+          Reasons.PROTOCOL_MISMATCH, "the broker ignored the encryption context");
     }
   }
 }
