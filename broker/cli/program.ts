@@ -1,7 +1,6 @@
 /** Builds and runs the `lastmile` command, and maps failures to messages and exit codes. */
 
 import { Command, CommanderError } from 'commander';
-import { OPERATIONS } from '../../policy/operations.ts';
 import { EXIT } from '../common/errors/cli-error.ts';
 import { isClosedPipe } from '../common/fs/standard-streams.ts';
 import { withPriority } from '../common/telemetry/journal.ts';
@@ -12,7 +11,6 @@ import { refuseDashedFiles } from './input/dashed-files.ts';
 import { failIfListing, isListing } from './shared/caveats.ts';
 import { Confirmations } from './shared/confirmations.ts';
 import type { CliContext } from './shared/context.ts';
-import { deniedAs } from './shared/denied-request.ts';
 import { requireWritten, withLostOutput } from './shared/lost-output.ts';
 import type { Omission } from './shared/omissions.ts';
 import { json, printable, printableLines, write } from './shared/output.ts';
@@ -20,7 +18,6 @@ import { ProgressLine } from './shared/progress.ts';
 import { enterInstanceAsRoot } from './shared/root-instance.ts';
 import { checkPathOptions } from './shared/secret-options.ts';
 import { withOutputTo } from './shared/terminal-size.ts';
-import { onIgnoredOptions } from './shared/unused-options.ts';
 
 export const EXIT_CODES = `
 Exit codes:
@@ -56,7 +53,6 @@ export async function buildProgram(
       getErrHelpWidth: () => 100,
     })
     .addHelpText('after', EXIT_CODES);
-  if (context.warn !== undefined) onIgnoredOptions(program, context.warn);
   // `help keys list` prints the help of `keys`, which lists every subcommand.
   const typed = verb === undefined || argv[0] === 'help' ? undefined : argv[argv.indexOf(verb) + 1];
   const invocation = { typed, wholeProgram: () => buildProgram(context) };
@@ -85,17 +81,6 @@ function dropHelpAfterUnknownCommand(program: Command, argv: readonly string[]):
     at = next;
   }
   return argv;
-}
-
-/** The commands that use a key are named after their operation, and take the key as their first argument. */
-function requestOf(command: Command | undefined): Parameters<typeof deniedAs>[0] {
-  const operation =
-    command?.parent?.parent === null ? OPERATIONS.find((name) => name === command.name()) : undefined;
-  return {
-    operation,
-    key: operation === 'random' ? undefined : command?.args[0],
-    algorithm: command?.getOptionValue('algorithm'),
-  };
 }
 
 /** Escapes line breaks that a message quotes from the command line, so that an argument cannot forge an output line. */
@@ -169,9 +154,9 @@ export async function runCli(context: CliContext, argv: readonly string[]): Prom
       progress.start(wordsOf(command).join(' '));
     });
     const words = [...dropHelpAfterUnknownCommand(program, argv)];
-    await withOutputTo(context.stdout, () => program.parseAsync(words, { from: 'user' }))
-      .finally(() => progress.stop())
-      .catch((error: unknown) => deniedAs(requestOf(invoked))(error));
+    await withOutputTo(context.stdout, () => program.parseAsync(words, { from: 'user' })).finally(() =>
+      progress.stop(),
+    );
     confirmations.requireAll();
     confirmations.warnIfOnlyCopy(warn);
     if (hasCaveat) failIfListing(invoked);

@@ -9,13 +9,10 @@ export interface Restriction {
 /** The most restrictions in one `Audit.Query`. */
 export const MAX_RESTRICTIONS = 250;
 
-/**
- * Returns, in the same order, whether the broker enforces each restriction now. An item is undefined if an earlier
- * release cannot say, or the caller's role may not ask. The whole result is undefined if the broker does not respond.
- */
+/** Returns, in the same order, whether the broker enforces each restriction now, or undefined if it does not say. */
 export type RestrictionCheck = (
   restrictions: readonly Restriction[],
-) => Promise<readonly (boolean | undefined)[] | undefined>;
+) => Promise<readonly boolean[] | undefined>;
 
 export function isFreeze({ kind }: Restriction): boolean {
   return !['withdrawal', 'compromise', 'revocation'].includes(kind);

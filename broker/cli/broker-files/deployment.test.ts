@@ -71,6 +71,15 @@ it("edits the policy file only if the broker's stamp shows that it reads this di
   expect(readFileSync(at('policy.yaml'), 'utf8')).not.toContain('workload.app');
 });
 
+it('edits nothing if the broker does not say which files it reads', async () => {
+  cli.answers('GetPolicy', { content: Buffer.from(POLICY) });
+  expect(await run('workload remove app')).toMatchObject({
+    code: 1,
+    err: expect.stringContaining('did not say which files it reads'),
+  });
+  expect(readFileSync(at('policy.yaml'), 'utf8')).toBe(POLICY);
+});
+
 const context = { cwd: cli.path(''), env: {} } as CliContext;
 
 /** The broker reads `stamped`, but knows it by another path, as in a container. */

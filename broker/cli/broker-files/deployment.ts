@@ -6,6 +6,7 @@ import { type PolicyDocument, readPolicyText } from '../../../policy/load/policy
 import { joinPolicy, splitPolicy } from '../../../policy/tenants/parts.ts';
 import type { ControlClient } from '../../client/control-client.ts';
 import { LastmileError } from '../../client/transport/errors.ts';
+import { CliError, EXIT } from '../../common/errors/cli-error.ts';
 import { fileStamp } from '../../common/fs/file-stamp.ts';
 import { isDenied } from '../../common/text/read-file.ts';
 import type { BrokerFiles__Output } from '../../proto/gen/lastmile/v1/BrokerFiles.ts';
@@ -64,14 +65,15 @@ export async function deploymentFromDirectory(context: CliContext, instance: str
 
 /**
  * Compares the instance directory with the files that the broker reports.
- * @param files from GetPolicy. Brokers before 0.5.0 report none, and are assumed to read the instance's files.
+ * @param files from GetPolicy
+ * @throws CliError if the broker did not report them
  */
 export async function deploymentFromReport(
   context: CliContext,
   instance: string,
   files: BrokerFiles__Output | null | undefined,
 ): Promise<Deployment> {
-  if (!files) return deploymentFromDirectory(context, instance);
+  if (!files) throw new CliError(EXIT.failed, 'the broker did not say which files it reads');
   const file = configFile(context, instance);
   const isMissing = !existsSync(file) && !isDenied(file);
   if (isMissing) return remoteDeployment(file, files);

@@ -14,7 +14,7 @@ interface Edit {
 
 /**
  * Announces the edit before `write` makes it, because the file watcher may activate it at once. A failed announcement
- * does not stop the edit, which may be urgent. A broker that is too old for the announcement ignores it.
+ * does not stop the edit, which may be urgent.
  */
 export async function asAuthor<T>(
   { client, context }: { readonly client: ControlClient; readonly context: CliContext },

@@ -15,13 +15,7 @@ export function addFreezes(program: Command, context: CliContext): void {
     examples: ['lastmile freezes'],
     connection: CONTROL,
     async run(client) {
-      const listed = await client.admin('ListFreezes', {});
-      const all = listed.freezes;
-      const older = listed.enforcesCutOffs ? listed.membersWithoutCutOffs.join(', ') : 'this broker';
-      if (older !== '' && all.some((one) => parseCutOff(one) !== undefined)) {
-        context.warn?.(`cut-offs are not enforced by ${older}: upgrade it, or freeze their workloads`);
-      }
-      return all;
+      return (await client.admin('ListFreezes', {})).freezes;
     },
     text: freezeTable,
   });

@@ -4,7 +4,7 @@ import type { Command } from 'commander';
 import { leafHash } from '../../audit/tlog/hash.ts';
 import type { LogPosition } from '../../client/inputs-and-results.ts';
 import { LastmileError } from '../../client/transport/errors.ts';
-import { commandName, lastmile } from '../../common/command-hint.ts';
+import { commandName } from '../../common/command-hint.ts';
 import { CliError, EXIT } from '../../common/errors/cli-error.ts';
 import { count } from '../input/arguments.ts';
 import { writeOutput } from '../input/files.ts';
@@ -58,12 +58,11 @@ export function addReceipt(program: Command, context: CliContext): void {
       const { leafIndex } = position;
       const receiptOf = await findReceipt(context, flags, position);
       const { receipt, entry } = receiptOf;
-      // For an entry with a failed attempt, release 0.5.0 returns just the leaf hash.
-      const leaf = entry.length === 0 ? receiptOf.leafHash : leafHash(entry);
+      const leaf = leafHash(entry);
       const treeSize =
         verifierKeys === undefined ? undefined : checkReceipt(receipt, leaf, leafIndex, verifierKeys);
       const witnessing = checkReceiptWitnesses(receipt, witnessPolicy);
-      await saveParts(context, flags, leafIndex, receiptOf);
+      await saveParts(context, flags, receiptOf);
       return { leafIndex, receipt, entry: Buffer.from(entry).toString('utf8'), treeSize, witnessing };
     },
     data({ receipt }, { flags }) {
@@ -78,22 +77,9 @@ export function addReceipt(program: Command, context: CliContext): void {
 async function saveParts(
   context: CliContext,
   flags: Flags,
-  leafIndex: number,
   receiptOf: Awaited<ReturnType<typeof fetchReceipt>>,
 ): Promise<void> {
-  const { entry } = receiptOf;
-  if (flags.entry !== undefined) {
-    if (entry.length === 0) {
-      throw new CliError(
-        EXIT.failed,
-        `only auditors may read entry ${leafIndex}, so --entry cannot write it`,
-        {
-          advice: `an auditor can get it and its receipt with ${lastmile`audit show ${leafIndex}`}; omit --entry to get only the receipt`,
-        },
-      );
-    }
-    await writeOutput(context, flags.entry, [entry]);
-  }
+  if (flags.entry !== undefined) await writeOutput(context, flags.entry, [receiptOf.entry]);
   if (flags.proof !== undefined) {
     const proof = proofOf(receiptOf);
     warnIfUnapproved(context, proof);

@@ -9,7 +9,6 @@ import { TENANT_ID } from '../../../policy/schema/tenant-schema.ts';
 import { formatSourceIssue, PolicyError } from '../../../policy/source/source-issue.ts';
 import { MAX_TENANT_BYTES, splitPolicy, withTenantFile } from '../../../policy/tenants/parts.ts';
 import type { ControlClient } from '../../client/control-client.ts';
-import { commandName } from '../../common/command-hint.ts';
 import { CliError, EXIT } from '../../common/errors/cli-error.ts';
 import type { Confirmation__Output } from '../../proto/gen/lastmile/v1/Confirmation.ts';
 import type { SetTenantPolicyResponse__Output } from '../../proto/gen/lastmile/v1/SetTenantPolicyResponse.ts';
@@ -130,19 +129,12 @@ function addApply(tenants: Command, context: CliContext): void {
       return fields([
         ['tenant', answer.tenant],
         ['policy', answer.policyHash],
-        // Only a broker before 0.5.0 stages a tenant's change.
-        [
-          'staged',
-          answer.isStaged
-            ? `on one broker for a minute; afterwards ${commandName('tenants show')} prints the active file`
-            : '',
-        ],
         ['log entry', answer.log?.leafIndex],
         gainsFieldIfAny(answer.gains),
       ]);
     },
-    json({ tenant, policyHash, warnings, log, isStaged, gains, unchanged }) {
-      return { tenant, policyHash, warnings, log, isStaged, gains, changed: !unchanged };
+    json({ tenant, policyHash, warnings, log, gains, unchanged }) {
+      return { tenant, policyHash, warnings, log, gains, changed: !unchanged };
     },
   });
 }
@@ -166,7 +158,7 @@ async function submitPolicy(
   client.onConfirmation = (one) => confirmations.push(one);
   const answer = await client.admin('SetTenantPolicy', { tenant: flags.tenant ?? '', content, file, ...how });
   // Report cluster confirmations only if the policy changed. A dry run or the start of a rollout does not change it.
-  if ('reason' in how && !answer.isStaged) for (const one of confirmations) context.onConfirmation?.(one);
+  if ('reason' in how) for (const one of confirmations) context.onConfirmation?.(one);
   return answer;
 }
 

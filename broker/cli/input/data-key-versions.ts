@@ -59,9 +59,7 @@ export class KeyVersions {
       return [];
     } catch (error) {
       // The key use that follows reports a malformed name better.
-      if (error instanceof LastmileError && ['UNIMPLEMENTED', 'INVALID_ARGUMENT'].includes(error.code)) {
-        return [];
-      }
+      if (error instanceof LastmileError && error.code === 'INVALID_ARGUMENT') return [];
       // One failure must not fail all later files.
       this.#byKey.delete(key);
       throw error;

@@ -10,7 +10,6 @@ import {
 } from '../../client/envelope/envelope.ts';
 import { LastmileError } from '../../client/transport/errors.ts';
 import { CliError, EXIT } from '../../common/errors/cli-error.ts';
-import { deniedAs } from '../shared/denied-request.ts';
 import type { KeyVersions } from './data-key-versions.ts';
 
 /** For `catch`: returns undefined if the input exceeded the token's `max_message_bytes`, and rethrows any other error. */
@@ -37,9 +36,7 @@ export async function generateEnvelopeKey(
 ): Promise<DataKey & EnvelopeKey> {
   const envelopeVersion = (await versions.isRsa(input.key, input.version)) ? 3 : aesVersion;
   const associatedData = wrappingAssociatedData(envelopeVersion, input.associatedData);
-  const dataKey = await client
-    .generateDataKey({ ...input, length: DATA_KEY_BYTES, associatedData }, options)
-    .catch(deniedAs({ operation: 'generate-data-key' }));
+  const dataKey = await client.generateDataKey({ ...input, length: DATA_KEY_BYTES, associatedData }, options);
   if (isAesV3(envelopeVersion, dataKey.wrapped)) {
     dataKey.plaintext.fill(0);
     throw new CliError(EXIT.failed, 'the key changed from RSA to AES during the command: run it again');

@@ -9,9 +9,8 @@ function read(message, metadata = {}) {
   return logFromBroker({ audit: () => Promise.reject(error) }).read('tile/entries/000');
 }
 
-it("tells an unreadable file from an absent one by the broker's field, or else by its sentence", async () => {
+it("tells an unreadable file from an absent one by the broker's field", async () => {
   const unreadable = { name: 'UnreadableError', message: `${FILE} is unreadable` };
   await expect(read('other words', { unreadable: FILE })).rejects.toMatchObject(unreadable);
-  await expect(read(`incomplete: ${FILE} is unreadable (bad frame)`)).rejects.toMatchObject(unreadable);
-  expect(await read('other words')).toBeUndefined();
+  expect(await read(`${FILE} is unreadable`)).toBeUndefined();
 });

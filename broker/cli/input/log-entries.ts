@@ -44,9 +44,7 @@ export function logFromBroker(client: ControlClient): ReadableEntries {
         return await readInPieces(client, path);
       } catch (error) {
         if (!(error instanceof LastmileError && ABSENT.has(error.reason))) throw error;
-        // An older broker sends only the sentence.
-        const unreadable =
-          error.metadata['unreadable'] ?? /(tile\/\S{1,64}) is unreadable/.exec(error.message)?.[1];
+        const { unreadable } = error.metadata;
         if (unreadable !== undefined) throw new UnreadableError(unreadable);
         return undefined;
       }

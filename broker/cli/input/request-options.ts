@@ -6,7 +6,6 @@ import { awaitApproval } from '../../client/approval-wait.ts';
 import type { CallOptions } from '../../client/client.ts';
 import { LastmileError } from '../../client/transport/errors.ts';
 import type { CliContext } from '../shared/context.ts';
-import { noteDenial } from '../shared/denied-request.ts';
 import type { FlagsOf } from '../shared/options.ts';
 import { printable, write } from '../shared/output.ts';
 import { requestId, seconds } from './arguments.ts';
@@ -51,7 +50,6 @@ export async function callWithApproval<T>(
       write(context.stderr, waitingLine(metadata)),
     );
   } catch (error) {
-    noteDenial(error, options.context ?? {});
     throw generatesSecret ? error : withId(error, id);
   }
 }

@@ -46,12 +46,10 @@ export function isLogKeyFailure(error: unknown): boolean {
   return error instanceof LastmileError && error.metadata.key_of === 'log';
 }
 
-export function reportedVerifierKeys({
-  verifierKey,
-  verifierKeys,
-}: Pick<GetCheckpointResponse__Output, 'verifierKey' | 'verifierKeys'>): readonly string[] {
-  // Older brokers report only a single key.
-  return verifierKeys.length > 0 ? verifierKeys : [verifierKey];
+/** @throws CliError if the broker named no key */
+export function reportedVerifierKeys({ verifierKeys }: GetCheckpointResponse__Output): readonly string[] {
+  if (verifierKeys.length > 0) return verifierKeys;
+  throw new CliError(EXIT.failed, 'the broker returned no verifier key with the checkpoint');
 }
 
 /** Parses C2SP signed-note vkeys, each given literally or in an `@FILE`. Returns undefined if none was given. */

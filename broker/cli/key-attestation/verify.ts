@@ -16,8 +16,8 @@ interface Verified {
   /** The verified chain of each statement. */
   readonly chains: readonly Chain[];
   /**
-   * The keys whose only statement is a Luna's loose certificate in a file of other evidence. Release 0.8.0 ignored such
-   * a certificate and embedded it in dossiers, so it is no error if it is invalid or for another key.
+   * The keys whose only statement is a Luna's loose certificate in a file of other evidence. A stored dossier may
+   * embed such a certificate unchecked, so it is no error if it is invalid or for another key.
    */
   readonly incidentalKeys: ReadonlySet<string>;
 }

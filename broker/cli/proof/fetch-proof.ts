@@ -1,7 +1,6 @@
 /** Fetches the proof of a signature from the broker whose audit log has the key use, and saves it. */
 
 import { citedApproval } from '../../approvals/audit/used-approval.ts';
-import { parseTlogProof } from '../../audit/tlog/tlog-proof.ts';
 import type { LastmileClient, Signed } from '../../client/client.ts';
 import type { LogPosition } from '../../client/inputs-and-results.ts';
 import { LastmileError } from '../../client/transport/errors.ts';
@@ -15,7 +14,7 @@ import type { LoggedEntry, Proof } from './proof-file.ts';
 
 const FORMAT = 'lastmile-proof-v1';
 
-/** An empty `origin` accepts the log of whichever broker answers. @throws LastmileError */
+/** An empty `origin` accepts the log of whichever broker answers. @throws LastmileError, CliError */
 export async function fetchReceipt(
   client: LastmileClient,
   { origin, leafIndex }: LogPosition,
@@ -23,22 +22,15 @@ export async function fetchReceipt(
 ): Promise<GetReceiptResponse__Output> {
   const message: object = await client.call('GetReceipt', { leafIndex, origin, withApproval });
   const response = message as GetReceiptResponse__Output;
-  if (origin === '') return response;
-  // Release 0.5.0 ignores `origin`, and answers from its own log.
-  const [actual = ''] = parseTlogProof(response.receipt).checkpoint.split('\n');
-  if (actual === origin) return response;
-  throw new LastmileError('REQUEST_INVALID', `this broker's audit log is ${actual}, not ${origin}`, {
-    code: 'INVALID_ARGUMENT',
-    performed: 'no',
-    metadata: { log_origin: actual },
-  });
+  if (response.entry.length > 0) return response;
+  throw new CliError(EXIT.failed, 'the broker returned no entry with the receipt');
 }
 
 export function isOtherLog(error: unknown): boolean {
   return error instanceof LastmileError && error.metadata['log_origin'] !== undefined;
 }
 
-/** @throws CliError if the broker left out the entry or its approval */
+/** @throws CliError if the broker left out the approval */
 export function proofOf(response: GetReceiptResponse__Output): Proof {
   const { approvalRequest, votes, manifest } = response;
   const use = asText(response);
@@ -52,12 +44,10 @@ export function proofOf(response: GetReceiptResponse__Output): Proof {
       manifest: list || undefined,
     };
   }
-  if (use.entry !== '' && citedApproval(JSON.parse(use.entry)) === undefined) {
+  if (citedApproval(JSON.parse(use.entry)) === undefined) {
     return { format: FORMAT, use, votes: [] };
   }
-  throw new CliError(EXIT.failed, 'the broker returned no approval with the receipt', {
-    advice: 'upgrade the broker to 0.6.0 or later, and fetch the proof again',
-  });
+  throw new CliError(EXIT.failed, 'the broker returned no approval with the receipt');
 }
 
 function asText({ entry, receipt }: { readonly entry: Uint8Array; readonly receipt: string }): LoggedEntry {

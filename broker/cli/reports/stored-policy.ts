@@ -7,7 +7,7 @@ import { LastmileError } from '../../client/transport/errors.ts';
 /** Returns undefined if the text is not available. */
 export type ReadPolicy = (hash: string) => Promise<Uint8Array | undefined>;
 
-/** A member stores only the policies that it has enforced. A broker before 0.7.0 always returns the active one. */
+/** A member stores only the policies that it has enforced. */
 export async function storedPolicy(
   brokers: readonly { readonly client: Pick<ControlClient, 'audit'> }[],
   hash: string,

@@ -4,6 +4,7 @@ import { incidentsOf } from '../../common/alarms/causes.ts';
 import { type AlarmKind, SEVERITIES } from '../../common/alarms/kinds/kind.ts';
 import { ALARM_KINDS } from '../../common/alarms/kinds/table.ts';
 import { stepText } from '../../common/alarms/remedy-text.ts';
+import { CliError, EXIT } from '../../common/errors/cli-error.ts';
 import type { Alarm__Output } from '../../proto/gen/lastmile/v1/Alarm.ts';
 import type { GetStatusResponse__Output as Status } from '../../proto/gen/lastmile/v1/GetStatusResponse.ts';
 
@@ -19,18 +20,12 @@ export interface Cause extends AlarmGroup {
   readonly effects: readonly AlarmGroup[];
 }
 
-/** Worst first. Brokers up to release 0.6.0 send only texts, so each of those counts as needing a person. */
+/** Worst first. @throws CliError if the alarms are missing, because the broker would then seem healthy */
 export function alarmsIn({ alarms, warnings }: Pick<Status, 'alarms' | 'warnings'>): Alarm[] {
-  if (alarms.length > 0) return alarms.map(withEveryField);
-  return warnings.map((warning) => ({
-    id: '',
-    severity: 'warning',
-    about: [],
-    summary: warning,
-    remedy: [],
-    needsPerson: true,
-    accepted: '',
-  }));
+  if (alarms.length === 0 && warnings.length > 0) {
+    throw new CliError(EXIT.failed, `the broker sent warnings without their alarms: ${warnings.join('; ')}`);
+  }
+  return alarms.map(withEveryField);
 }
 
 /** A decoded message loses its unset fields in a spread, and its empty lists in JSON. */

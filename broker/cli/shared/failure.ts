@@ -33,7 +33,7 @@ interface FailureReport {
 const EXPLAIN = `${lastmile`attest --explain`} shows the claims that were sent`;
 
 /**
- * The hint for an error without a known cause, as from an older broker. It must hold for every cause of its reason, and
+ * The hint for an error without a known cause. It must hold for every cause of its reason, and
  * assumes no knowledge of the policy or of the broker's internals.
  */
 export const REASON_HINTS: Readonly<Record<LastmileReason, string | undefined>> = {

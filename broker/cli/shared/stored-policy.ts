@@ -26,7 +26,7 @@ export async function readStoredPolicy(
   try {
     return await client.admin('GetPolicy', { policyHash });
   } catch (error) {
-    if (!isDenial(error) || audited?.code === 'UNIMPLEMENTED') throw error;
+    if (!isDenial(error)) throw error;
     if (audited !== undefined) throw audited;
     return undefined;
   }
@@ -36,7 +36,6 @@ async function readAsAuditor(client: ControlClient, wanted: string): Promise<Sto
   const { policy: content } = await client.audit('GetAccess', { policyHash: wanted });
   const policyHash = `sha256:${hash('sha256', content)}`;
   if (wanted === '') return { policyHash, content, inForce: true };
-  // A broker before 0.7.0 ignores the hash, and returns its active policy.
   if (policyHash !== wanted || content.length === 0) return undefined;
   return { policyHash, content, inForce: undefined };
 }

@@ -14,7 +14,7 @@ export function isVolume(signal: string): boolean {
   return signal === 'denial-burst' || USE_SIGNALS.includes(signal);
 }
 
-/** Version 0.2.0 recorded no severity, and any of its volumes may have been large. */
+/** For a finding that was logged without a severity. Any such volume may have been large. */
 export function severityOf({ signal, severity }: { signal: string; severity?: unknown }): Severity {
   if (severity === 'notice' || severity === 'alert') return severity;
   return /^(?:first-use|new-|unusual-hour)/.test(signal) ? 'notice' : 'alert';

@@ -389,7 +389,7 @@ test("reports a finding's escalation to an alert once, and keeps that severity e
   expect([notified.length, onAlert.mock.calls.length]).toEqual([2, 2]);
 });
 
-test('assigns a severity to findings that version 0.2.0 logged without one', async () => {
+test('assigns a severity to findings that were logged without one', async () => {
   for (const signal of ['canary', 'new-network'])
     await use({
       kind: 'log',

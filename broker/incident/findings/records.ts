@@ -138,7 +138,7 @@ export class FindingRecords {
   }
 }
 
-/** The detector's problem after a restore. Snapshots store it and earlier releases send it, so its words are fixed. */
+/** The detector's problem after a restore. Snapshots store it and the CLI matches it, so its words are fixed. */
 export function restoreNote(restoredAt: string): string {
   return `the audit log was restored at ${restoredAt}: earlier findings are in its predecessor`;
 }

@@ -1,5 +1,5 @@
 /**
- * Exchanges baselines and expected patterns through signed heartbeats, which older brokers ignore. Each broker numbers
+ * Exchanges baselines and expected patterns through signed heartbeats. Each broker numbers
  * its changes, reports how far it has read each peer's, and sends the page that its slowest live peer needs. Merging is
  * idempotent, so a broker that starts or joins reads everything from the beginning.
  */

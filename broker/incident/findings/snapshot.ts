@@ -23,7 +23,7 @@ export interface Snapshot {
   readonly gaps: Readonly<Record<string, number>>;
   readonly records: readonly FindingRecord[];
   readonly detector: DetectorState;
-  /** Absent in a snapshot of version 0.2.0. */
+  /** A stored snapshot may lack it. */
   readonly expected?: PatternState;
   /** The peers whose baselines are included. */
   readonly peers?: readonly string[];

@@ -33,10 +33,8 @@ export async function credentialsIn(
   const keys = new Map<string, string>();
   const seen: Omit<SeenCredential, 'key'>[] = [];
   for (const snapshot of snapshots) {
-    const knowsKeys = await snapshot.knowsCredentialKeys();
-    if (!knowsKeys && filter.credentialKey !== undefined) continue;
-    const byKey = knowsKeys ? (['credentialKey'] as const) : [];
-    for (const group of (await snapshot.count([filter], ['credential', 'workload', ...byKey])).groups) {
+    for (const group of (await snapshot.count([filter], ['credential', 'workload', 'credentialKey']))
+      .groups) {
       const [credential, workload = '', key] = group.values;
       if (!credential) continue;
       if (key) keys.set(credential, key);
@@ -108,7 +106,7 @@ async function noteUnattributed(
   const cause =
     keys.length === 0
       ? "this credential's key is not in the log: pass the certificate file, or"
-      : 'an earlier build did not record their key:';
+      : 'their entries record no key:';
   for (const [snapshot, ofLog] of Map.groupBy(doubtful, (one) => one.snapshot)) {
     for (const [workload, rows] of Map.groupBy(ofLog, (one) => one.workload)) {
       snapshot.gaps.add(

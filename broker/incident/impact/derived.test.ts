@@ -2,7 +2,6 @@
 
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
 import { AuditLogFixture, draftOf } from '../../../test/fakes/audit/audit-log-fixture.ts';
-import type { LogQueries } from '../../audit/query/queries.ts';
 import type { Sequencer } from '../../audit/sequencer.ts';
 import { containmentOf } from '../../cli/investigation/impact/containment.ts';
 import { nextSteps } from '../../cli/investigation/impact/next-steps.ts';
@@ -38,18 +37,6 @@ const operate = (more: object) => call(a, 'operator', 'op', 'opKey', more);
 const freeze = (what: string, whom: string, kind = 'freeze', role: object = { isAdministrator: false }) =>
   operate({ kind, detail: { what, whom, ...role } });
 
-function olderBroker(): LogQueries {
-  const queries = b.reader.queries();
-  const check = async (request: unknown) => {
-    if (JSON.stringify(request).includes('credentialKey'))
-      throw Object.assign(new Error('unknown dimension'), { reason: 'REQUEST_INVALID' });
-  };
-  return {
-    page: (...request) => check(request).then(() => queries.page(...request)),
-    count: (...request) => check(request).then(() => queries.count(...request)),
-  };
-}
-
 async function impact(kind: SuspectKind, name: string, second = b.reader.queries(), more = {}) {
   const logs = [
     { origin: 'a', log: a.reader.queries() },
@@ -82,24 +69,23 @@ describe('a leaked key', () => {
 
   it("leaves a gap until the key of each of the workload's credentials is known", async () => {
     await call(b, 'api', 'old');
-    expect((await impact('credential', 'first', olderBroker())).gaps.map(String)).toEqual([
+    expect((await impact('credential', 'first')).gaps.map(String)).toEqual([
       expect.stringContaining('cannot be attributed'),
     ]);
     await call(a, 'api', 'old', 'k');
-    expect(await impact('credential', 'first', olderBroker())).toMatchObject({
+    expect(await impact('credential', 'first')).toMatchObject({
       credentials: [['first', 'old'], ['old']],
       gaps: [],
     });
   });
 
-  it('is contained only while every broker refuses the key', async () => {
+  it('is contained only while the key is frozen', async () => {
     await freeze('credential', 'first');
     const open = await impact('credential', 'first');
     expect(open.containment).toContain('still works');
     expect(open.steps).toContain('freeze credential first k ');
     await freeze('credential', 'first/key/k');
     expect((await impact('credential', 'first')).containment).toBe('Contained at the broker.');
-    expect((await impact('credential', 'first', olderBroker())).containment).toContain('still works');
     await freeze('credential', 'first', 'unfreeze');
     expect((await impact('credential', 'k')).containment).toContain('Not contained');
   });
@@ -168,13 +154,10 @@ describe('a derived login', () => {
   it.each([
     ['issuer', 'sso'],
     ['credential', 'token'],
-  ] as const)('ends with its %s, unless a broker is too old', async (kind, name) => {
+  ] as const)('ends with its %s', async (kind, name) => {
     await logIn(true);
     await freeze(kind, name);
     expect((await impact(kind, name)).containment).toMatch(/^Contained/);
-    const mixed = await impact(kind, name, olderBroker());
-    expect(mixed.containment).toContain('a derived login still works');
-    expect(mixed.steps).toContain(`freeze workload ${id('sso/u1')}`);
   });
 
   it.each([
@@ -243,7 +226,6 @@ describe('containment', () => {
     expect((await ofApi()).containment).toBe('Not contained: a derived login still works.');
     await revoke('02');
     expect((await ofApi()).containment).toMatch(/^Contained/);
-    expect((await impact('workload', id('api'), olderBroker())).containment).toContain('a subordinate CA');
   });
 
   it('counts a valid login of any age, or says that it was not searched for', async () => {

@@ -1,30 +1,26 @@
 /** Groups disclosed plaintexts and data keys by the pairs of their encryption context, to name the data's owners. */
 
 import { operationsReturning } from '../../../policy/operations.ts';
-import { encryptionPairs, valuesOf } from '../../audit/query/dimensions.ts';
+import { encryptionPairs } from '../../audit/query/dimensions.ts';
 import type { Filter } from '../../audit/query/filter.ts';
 import type { Group } from '../../audit/query/queries.ts';
-import { advice, mention } from '../../common/advice.ts';
-import { isRecord } from '../../common/unknown.ts';
 import { type LogSnapshot, regroup, spanOf, sumOf } from './log-snapshot.ts';
 import type { Activity, ContextPair, ImpactReport, Listed } from './report.ts';
 
 const DISCLOSING = [...operationsReturning('plaintext', 'data-key')];
 const BY = ['encryption', 'operation', 'decision', 'reason'] as const;
 
-/** @param most the maximum number of entries to read from a broker that does not index contexts */
 export async function encryptionContextsOf(
   snapshot: LogSnapshot,
   affected: Filter,
   activity: readonly Activity[],
-  most: number,
 ): Promise<ImpactReport['encryptionContexts']> {
   const total = sumOf(activity.filter((row) => row.kind === 'key-use' && DISCLOSING.includes(row.operation)));
   const filters = [{ kind: 'key-use', operation: DISCLOSING }, affected];
-  const groups = total === 0 ? [] : await countContexts(snapshot, filters, most);
+  const groups = total === 0 ? [] : (await snapshot.count(filters, BY)).groups;
   if (sumOf(groups) < total) {
     snapshot.gaps.add(
-      advice`the encryption contexts of only ${String(sumOf(groups))} of ${String(total)} requests were read: upgrade the broker, or run ${mention('audit impact --examine')} with a higher limit`,
+      `the encryption contexts of only ${sumOf(groups)} of ${total} requests were read: try again`,
     );
   }
   const { disclosed = [], claimed = [] } = Object.groupBy(groups, ({ values: [, , decision, reason] }) =>
@@ -57,27 +53,6 @@ async function mayHaveRelabelled(snapshot: LogSnapshot, affected: Filter, most: 
     read += page.length;
   }
   return read > most;
-}
-
-async function countContexts(
-  snapshot: LogSnapshot,
-  filters: readonly Filter[],
-  most: number,
-): Promise<readonly Group[]> {
-  try {
-    return (await snapshot.count(filters, BY)).groups;
-  } catch (error) {
-    if (!isRecord(error) || error.reason !== 'REQUEST_INVALID') throw error;
-  }
-  // Version 0.2.0 rejects the dimension, but after a rollback its log can have contexts.
-  const groups: Group[] = [];
-  for await (const page of snapshot.pages(filters, most))
-    for (const entry of page) {
-      const { leaf, time } = entry;
-      const values = BY.map((field) => valuesOf(entry, field)[0] ?? '');
-      groups.push({ values, count: 1, firstAt: time, lastAt: time, firstLeaf: leaf, lastLeaf: leaf });
-    }
-  return groups;
 }
 
 function pairsOf(groups: readonly Group[]): Listed<ContextPair> {

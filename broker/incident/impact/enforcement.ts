@@ -42,7 +42,7 @@ export async function unenforcedAt(
   }
   if (unconfirmed.length > 0) {
     snapshot.containmentUnknown.add(
-      `${member} may not have received ${restrictionsText(unconfirmed)}, so ${adviceFor(source)}`,
+      `${member} may not have received ${restrictionsText(unconfirmed)}, so query the running brokers instead of copies`,
     );
   }
   const lacking = restrictions.filter((_, i) => answers[i] === false);
@@ -52,11 +52,6 @@ export async function unenforcedAt(
 function reliedOn(snapshots: readonly LogSnapshot[]): LoggedRestriction[] {
   const all = snapshots.flatMap(({ restrictions }) => [...restrictions.values()]);
   return [...new Map(all.map((one) => [restrictionId(one), one])).values()];
-}
-
-function adviceFor({ checkRestrictions }: LogSnapshot['source']): string {
-  if (checkRestrictions === undefined) return 'query the running brokers instead of copies';
-  return 'upgrade it, or use a role with Admin.ListFreezes, Admin.ListKeyVersions and Admin.ListCertificates';
 }
 
 export function restrictionsText(restrictions: readonly Restriction[]): string {

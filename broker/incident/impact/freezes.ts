@@ -85,13 +85,8 @@ function lookupsIn(
   };
 }
 
-/** Returns the workload's active cut-offs, which `unfreeze --new-credentials` sets, or none if a broker ignores them. */
-export async function cutOffsOf(
-  snapshot: LogSnapshot,
-  freezes: Freezes,
-  workload: string,
-): Promise<(CutOff & { readonly loggedAt: string })[]> {
-  if (!(await snapshot.allEnforceCutOffs())) return [];
+/** Returns the workload's active cut-offs, which `unfreeze --new-credentials` sets. */
+export function cutOffsOf(freezes: Freezes, workload: string): (CutOff & { readonly loggedAt: string })[] {
   return freezes.names.flatMap((name) => {
     if (!name.startsWith(`${CUT_OFF} `)) return [];
     const cutOff = parseCutOff({ kind: CUT_OFF, subject: name.slice(CUT_OFF.length + 1) });

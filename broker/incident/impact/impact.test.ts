@@ -471,21 +471,15 @@ describe('encryption contexts', () => {
     expect(await total({ 'encryption:constructor': '' })).toBe(4201);
   });
 
-  it('falls back to scanning entries if an older broker cannot count by encryption context', async () => {
-    for (const customer of ['acme', 'globex', 'acme'])
-      await read({ customer }, { operation: 'generate-data-key' });
+  it('reports a gap if it counts fewer encryption contexts than requests', async () => {
+    await read({ customer: 'acme' });
     const whole = log.reader.queries();
-    const older = {
-      page: (...query) => whole.page(...query),
-      count: (...query) =>
-        JSON.stringify(query).includes('"encryption')
-          ? Promise.reject({ reason: 'REQUEST_INVALID' })
-          : whole.count(...query),
+    const count = async (filter, by, range) => {
+      const counted = await whole.count(filter, by, range);
+      return by.includes('encryption') ? { ...counted, groups: [] } : counted;
     };
-    expect(await impact(THIEF, {}, older)).toEqual(await impact(THIEF));
-    expect((await impact(THIEF, { examine: 2 }, older)).gaps.map(String)).toEqual([
-      expect.stringContaining('encryption contexts'),
-    ]);
+    const { gaps } = await impact(THIEF, {}, { page: (...query) => whole.page(...query), count });
+    expect(gaps).toEqual([expect.stringContaining('encryption contexts of only 0 of 1')]);
   });
 
   it.each(['rawCiphertext', 'addedContext'])(

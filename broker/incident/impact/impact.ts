@@ -205,7 +205,7 @@ async function findingsOf(
   const unknown = uses.filter(({ outcome }) => outcome === 'unknown');
   const keys = await affectedKeys(snapshot, worstHarms(surveys.flatMap(({ harmed }) => harmed)));
   const withdrawn = keys.filter(({ standing }) => standing === 'withdrawn');
-  const encryptionContexts = await encryptionContextsOf(snapshot, affected, activity, most);
+  const encryptionContexts = await encryptionContextsOf(snapshot, affected, activity);
   if (encryptionContexts.disclosed.count > 0 && keys.some(({ harm }) => harm === 'exposed'))
     snapshot.notes.add(
       'a stolen key decrypts the data of every encryption context, not only of those listed',

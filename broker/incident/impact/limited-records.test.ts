@@ -18,7 +18,7 @@ const key = 'accounts/recovery';
 const sealed = (user) => ({ kind: 'ciphertext', bytes: 1, sha256: hash('sha256', user, 'base64url') });
 const owners = ({ listed }) => listed.map(({ owner }) => owner?.user).sort();
 
-/** Brokers that share counters and take requests in turn. `isOld` writes entries as version 0.3.0 does. */
+/** Brokers that share counters and take requests in turn. `isOld` writes entries without `maxDecryptions`. */
 async function cluster(size: number, isOld = false) {
   const fixtures = Array.from({ length: size }, () => new AuditLogFixture());
   for (const fixture of fixtures) onTestFinished(() => fixture.close());

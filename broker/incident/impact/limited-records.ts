@@ -166,7 +166,7 @@ async function forgedRecords(
   limit: number,
 ): Promise<Listed<LimitedRecord>> {
   const { limited, all } = await limitedKeys(snapshot, [CREATIONS, byAttacker]);
-  // Version 0.3.0 does not log the limit of an encryption, so only a decryption shows that the key has one.
+  // If encryptions were logged without `maxDecryptions`, only a decryption shows that the key has a limit.
   const others = new Set(all.map(({ values }) => values[0]!)).difference(limited);
   for (const key of batchesOf([...others]))
     for (const log of snapshot.all)

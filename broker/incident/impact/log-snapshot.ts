@@ -24,7 +24,6 @@ import {
 import { withoutRejections } from '../../audit/query/rejections.ts';
 import { type Restriction, restrictionId } from '../../audit/query/restrictions.ts';
 import type { Text } from '../../common/advice.ts';
-import { isRecord } from '../../common/unknown.ts';
 import type { Citation, Span, Window } from './report.ts';
 
 export const DECRYPTING: readonly string[] = [...operationsReturning('plaintext')];
@@ -73,8 +72,6 @@ export class LogSnapshot {
   /** What this log's report relies on, by `restrictionId`. */
   readonly restrictions: Map<string, LoggedRestriction> = new Map();
 
-  #knowsCredentialKeys: Promise<boolean> | undefined;
-
   private constructor({ log, ...source }: NamedLog, last: Page, start: LogStart) {
     this.source = source;
     this.#log = log;
@@ -109,28 +106,6 @@ export class LogSnapshot {
   /** This log and the others. */
   get all(): LogSnapshot[] {
     return [this, ...this.others.values()];
-  }
-
-  /** False for a running broker of a build that neither records nor freezes the keys of credentials. */
-  knowsCredentialKeys(): Promise<boolean> {
-    this.#knowsCredentialKeys ??= this.#log.page({ credentialKey: '' }, { limit: 1, before: 1 }).then(
-      () => true,
-      (error: unknown) => {
-        if (isRecord(error) && error.reason === 'REQUEST_INVALID') return false;
-        throw error;
-      },
-    );
-    return this.#knowsCredentialKeys;
-  }
-
-  async allKnowCredentialKeys(): Promise<boolean> {
-    return (await Promise.all(this.all.map((log) => log.knowsCredentialKeys()))).every(Boolean);
-  }
-
-  /** False if a running broker is of 0.4.0 or earlier, which also leaves the origin in its `LogStart` empty. */
-  async allEnforceCutOffs(): Promise<boolean> {
-    if (this.all.some(({ coverage }) => coverage.start.origin === '')) return false;
-    return await this.allKnowCredentialKeys();
   }
 
   /** Records that the verdict holds only if every current member enforces the restriction that these entries made. */

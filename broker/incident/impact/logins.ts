@@ -139,7 +139,7 @@ async function issuedTo(snapshot: LogSnapshot, filter: Filter, query: ImpactQuer
   return logins.slice(0, MAX_CREDENTIALS);
 }
 
-/** Earlier builds did not mark logins, so any leaf certificate for an ID in the requester's trust domain counts. */
+/** In entries without `hasOrigin`, any leaf certificate for an ID in the requester's trust domain counts. */
 function loginOf(snapshot: LogSnapshot, entry: Entry): IssuedLogin | undefined {
   const certificate = entry.detail?.['certificate'] as CertificateSummary | undefined;
   if (certificate === undefined) return undefined;
@@ -190,7 +190,6 @@ export async function describeLogins(
     { kind: 'method', operation: 'Admin.CompromiseKeyVersion', performed: 'yes' },
   ]);
   const compromised = Map.groupBy(compromises, ({ entry }) => versionChangedBy(entry));
-  const isUpgraded = await snapshot.allKnowCredentialKeys();
   // The freeze of a name does not stop an administrator.
   const liftable = new Set<string>();
   const logged = freezes.forAdvice();
@@ -218,8 +217,6 @@ export async function describeLogins(
   function statusOf({ entry, certificate, isCa, workload, key }: TracedLogin): Login['status'] {
     if (certificate.notAfter < now) return 'expired';
     if (!isCa && isBinding(`workload ${workload}`)) return 'frozen';
-    // A broker of an earlier build enforces none of the following.
-    if (!isUpgraded) return 'valid';
     if (!isCa && freezes.has(`credential ${key}`)) return 'frozen';
     if (isRevoked(certificate)) return 'revoked';
     if (isCompromised(`${entry.key}@${entry.version}`)) return 'revoked';
@@ -234,7 +231,6 @@ export async function describeLogins(
     requester: login.entry.subject,
     serial: login.certificate.serial,
     expiresAt: new Date(login.certificate.notAfter).toJSON(),
-    isRevocable: isUpgraded,
     status: statusOf(login),
   }));
   return logins.sort((one, other) => Number(other.status === 'valid') - Number(one.status === 'valid'));

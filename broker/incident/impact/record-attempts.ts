@@ -40,7 +40,7 @@ export function attemptsOf(
     digest,
     ...historyOf(own, counter),
   }));
-  // Version 0.3.0 logs no limit, and merges repeated refusals. One refused record shows how many attempts lock one.
+  // Entries without `maxDecryptions` also merge repeated refusals. One refused record shows how many attempts lock one.
   const refusedAt = histories.reduce((most, one) => (one.isRefused ? Math.max(most, one.attempts) : most), 0);
 
   const leftOf = ({ attempts, isRefused, isCounted }: History): number | undefined => {

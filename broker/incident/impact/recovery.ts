@@ -68,7 +68,7 @@ export function unfreezeOf(
  */
 export async function recoveryOf(scope: Scope): Promise<{ recovery: Recovery; filter: Filter } | undefined> {
   const { snapshot, suspect, filter, freezes, unfreeze } = scope;
-  const cutOffs = suspect.kind === 'workload' ? await cutOffsOf(snapshot, freezes, suspect.name) : [];
+  const cutOffs = suspect.kind === 'workload' ? cutOffsOf(freezes, suspect.name) : [];
   const isCutOff = cutOffs.some(({ loggedAt }) => loggedAt >= unfreeze.frozenAt);
   if (!isCutOff && !(await hasEarlierCredentials(scope))) return undefined;
   if (await hasUnfrozenCredentials(scope)) return undefined;

@@ -90,7 +90,7 @@ async function isSentAtOnce(log: LogSnapshot, entry: Entry): Promise<boolean> {
   if (performed === 'unknown') return false;
   if (detail['sent'] === 'no' || detail['durable'] === 'no') return false;
   if (view === undefined || operation !== 'Admin.CompromiseKeyVersion') return true;
-  // Releases up to 0.6.0 mark only freezes as unsent. A change that was sent has advanced the journal.
+  // An unsent compromise may have been logged without `sent`. A change that was sent has advanced the journal.
   const begun = typeof detail['begun'] === 'number' ? await entryAt(log, detail['begun']) : undefined;
   return begun?.view !== undefined && begun.view.version < view.version;
 }

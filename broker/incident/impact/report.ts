@@ -213,8 +213,6 @@ export interface Login extends Citation {
   readonly requester: string;
   readonly serial: string;
   readonly expiresAt: string;
-  /** False if a broker is too old to refuse a revoked certificate. */
-  readonly isRevocable: boolean;
   /** `frozen`: its own name or key is. `suspended`: its origin is frozen. */
   readonly status: 'valid' | 'suspended' | 'frozen' | 'revoked' | 'expired';
 }
@@ -295,7 +293,7 @@ export interface ImpactReport extends Window {
   };
   readonly maced: Listed<Use>;
   readonly encrypted: Listed<Use>;
-  /** In a log's own `--json` report, this includes `rejected`, as in earlier releases. */
+  /** In a log's own `--json` report, this includes `rejected`. */
   readonly unknown: Listed<Use>;
   /** Ciphertexts that a token rejected. They disclosed nothing. */
   readonly rejected: Listed<Use>;

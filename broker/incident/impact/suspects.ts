@@ -271,10 +271,11 @@ async function noteLimits(
     USED,
     { since, until, ca: '', issuer: '', not: { credential: '' } },
   ]);
-  if (total > 0)
+  if (total > 0) {
     snapshot.gaps.add(
-      `an earlier build did not record the CA of ${total} of the uses in the window: query by workload too`,
+      `the log does not record the CA of ${total} of the uses in the window: query by workload too`,
     );
+  }
 }
 
 /** A use cites votes by leaf index, and only the vote entries name the approvers. */
@@ -412,8 +413,8 @@ async function remainingAccess(
   limit: number,
 ): Promise<RemainingAccess> {
   if (followed !== undefined) {
-    if (!(await isKeyUsable(snapshot, followed, freezes))) return {};
-    const open = await unfrozenWithKey(snapshot, suspect.name, followed, freezes);
+    if (!isKeyUsable(followed, freezes)) return {};
+    const open = unfrozenWithKey(suspect.name, followed, freezes);
     return { isKeyUsable: true, unfrozenCredentials: { count: open.length, listed: open.slice(0, limit) } };
   }
   if (!holdsCredentials(suspect)) return {};
@@ -450,8 +451,6 @@ async function keysOfWorkload(snapshot: LogSnapshot, workload: string, theirs: F
     snapshot.containmentUnknown.add(
       `a key of the administrator ${workload} is not in the log, so freeze and assess the certificate file`,
     );
-  if (!(await snapshot.allKnowCredentialKeys()))
-    snapshot.containmentUnknown.add(`a broker is too old to freeze the key of the administrator ${workload}`);
   return { keys, isKeyUsable: false };
 }
 

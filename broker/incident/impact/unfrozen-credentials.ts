@@ -10,17 +10,16 @@ import { cutOffsOf, type Freezes } from './freezes.ts';
 import type { LogSnapshot } from './log-snapshot.ts';
 import type { Suspect, UnfrozenCredential } from './report.ts';
 
-/** Returns one credential for each key, newest first, or every credential if a broker cannot freeze keys. */
+/** Returns one credential for each key, newest first. */
 async function unfrozenKeys(
   snapshot: LogSnapshot,
   filter: Filter,
   freezes: Freezes,
 ): Promise<UnfrozenCredential[]> {
-  const isUpgraded = await snapshot.allKnowCredentialKeys();
   const seen = await credentialsIn(snapshot.all, filter);
   const byKey = new Map<string, UnfrozenCredential>();
   for (const { credential, key } of seen.sort((one, other) => other.lastAt.localeCompare(one.lastAt))) {
-    const digest = isUpgraded ? (key ?? credential) : credential;
+    const digest = key ?? credential;
     if (!freezes.has(`credential ${digest}`) && !byKey.has(digest))
       byKey.set(digest, { digest: credential, key });
   }
@@ -34,7 +33,7 @@ export async function unfrozenKeysOfWorkload(
   filter: Filter,
   freezes: Freezes,
 ): Promise<UnfrozenCredential[]> {
-  const cutOffs = await cutOffsOf(snapshot, freezes, workload);
+  const cutOffs = cutOffsOf(freezes, workload);
   const frozenAt = freezes.get(`workload ${workload}`)?.time ?? '';
   const latest = cutOffs.findLast(({ loggedAt }) => loggedAt >= frozenAt);
   const keys = await unfrozenKeys(snapshot, filter, freezes);
@@ -54,7 +53,7 @@ export async function unfrozenTokens(
 ): Promise<string[]> {
   const attestations = [{ kind: 'attestation', decision: 'allow' }, filter];
   const each = await Promise.all(snapshot.all.map((log) => log.entries(attestations, MAX_CREDENTIALS)));
-  const cutOffs = whose === 'workload' ? await cutOffsOf(snapshot, freezes, name) : [];
+  const cutOffs = whose === 'workload' ? cutOffsOf(freezes, name) : [];
   // A cut-off refuses the tokens of all attestations before it.
   const isCovered = (time: string): boolean => cutOffs.some((one) => time <= one.time);
   const lastRead = each.flatMap((entries) => entries[MAX_CREDENTIALS - 1] ?? []);
@@ -79,27 +78,19 @@ export async function unfrozenTokens(
   );
 }
 
-/** True unless every broker refuses the key, whichever certificate it comes with. */
-export async function isKeyUsable(
-  snapshot: LogSnapshot,
-  { keys }: FollowedKey,
-  freezes: Freezes,
-): Promise<boolean> {
+/** True unless the brokers refuse the key, whichever certificate it comes with. */
+export function isKeyUsable({ keys }: FollowedKey, freezes: Freezes): boolean {
   if (keys === undefined) return false;
   if (keys.length === 0) return true;
-  if (!(await snapshot.allKnowCredentialKeys())) return true;
   return keys.some((key) => !freezes.has(`credential ${key}`));
 }
 
-/** Returns the credential with its unfrozen key, and the key's other credentials if a broker cannot freeze keys. */
-export async function unfrozenWithKey(
-  snapshot: LogSnapshot,
+/** Returns the credential once for each of its keys that is not frozen. */
+export function unfrozenWithKey(
   name: string,
-  { keys = [], credentials }: FollowedKey,
+  { keys = [] }: FollowedKey,
   freezes: Freezes,
-): Promise<UnfrozenCredential[]> {
-  if (!(await snapshot.allKnowCredentialKeys()))
-    return unfrozenKeys(snapshot, { credential: credentials }, freezes);
+): UnfrozenCredential[] {
   return keys.filter((key) => !freezes.has(`credential ${key}`)).map((key) => ({ digest: name, key }));
 }
 

@@ -10,7 +10,7 @@ const steps = fc.array(
   fc.oneof(
     fc.nat(2 * RING),
     fc.constantFrom('collect', 'read'),
-    fc.constantFrom('collect', 'read', 'ask', 'answer', 'restart', 'restart as 0.8.0'),
+    fc.constantFrom('collect', 'read', 'ask', 'answer', 'restart', 'restart without maybeLost'),
   ),
   { maxLength: 60, size: 'max' },
 );
@@ -89,7 +89,7 @@ const SETTLE = ['collect', 'read', 'collect', 'read', 'collect', 'read'] as cons
 const BUSY = ['collect', 1, 'read'] as const;
 const RUNS = { numRuns: 1000, seed: 1 };
 const withoutDoubt = (all: readonly Step[]) =>
-  all.filter((step) => step !== 'ask' && step !== 'restart as 0.8.0');
+  all.filter((step) => step !== 'ask' && step !== 'restart without maybeLost');
 
 it('takes no call of the broker for a bypass, and misses none, whatever overflows and restarts occur', async () => {
   await fc.assert(

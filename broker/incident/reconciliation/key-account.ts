@@ -181,7 +181,7 @@ export class KeyAccount {
     const { done, doubtful, pending } = this.#tally;
     const { counter } = this;
     if (this.#baseline !== undefined) return { counter, baseline: true };
-    // Releases up to 0.8.0 ignore `maybeLost`, and must neither expect those calls nor take them for bypasses.
+    // In the entry's format, calls that may be lost count as `doubtful` instead of `due`. `restore` reverses this.
     return {
       counter,
       due: done - this.#doneCounted - this.#maybeLost || undefined,

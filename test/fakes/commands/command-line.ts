@@ -1,4 +1,4 @@
-import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import { mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { Readable, Writable } from 'node:stream';
@@ -10,6 +10,8 @@ import { runCli } from '../../../broker/cli/program.ts';
 import type { CliContext } from '../../../broker/cli/shared/context.ts';
 import type { DoctorReport } from '../../../broker/cli/shared/doctor-report.ts';
 import { tasks } from '../../../broker/cli/shared/local-tasks.ts';
+import { fileStamp } from '../../../broker/common/fs/file-stamp.ts';
+import { parseConfig } from '../../../broker/server/config/config.ts';
 import { SvidIssuer } from '../identity/svid-files.ts';
 import { FakeBroker } from '../network/fake-broker.ts';
 
@@ -78,6 +80,16 @@ export class CommandLine {
     this.broker.answers.set(method, (request) => {
       this.seen = { ...request };
       return response;
+    });
+  }
+
+  /** Stubs `GetPolicy` as a broker that reads the instance's lastmile.yaml. */
+  answersPolicy(content: Buffer | (() => Buffer)): void {
+    this.broker.answers.set('GetPolicy', async () => {
+      const file = this.path('.lastmile/lastmile.yaml');
+      const { administrators, trustDomain } = parseConfig(readFileSync(file), { file });
+      const files = { configStamp: await fileStamp(file), administrators, trustDomains: [trustDomain] };
+      return { content: typeof content === 'function' ? content() : content, files };
     });
   }
 

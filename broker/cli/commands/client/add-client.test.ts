@@ -41,7 +41,7 @@ for (const name of ['erin', 'other']) {
 
 function activate(more: object = {}) {
   writeFileSync(at('policy.yaml'), JSON.stringify({ version: 1, roles: [VIEWERS], ...more }));
-  cli.answers('GetPolicy', { content: readFileSync(at('policy.yaml')) });
+  cli.answersPolicy(readFileSync(at('policy.yaml')));
 }
 
 beforeEach(() => {

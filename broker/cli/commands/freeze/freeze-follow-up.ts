@@ -15,7 +15,7 @@ export interface Frozen {
   readonly kind: string;
   readonly subject: string;
   readonly log: { readonly leafIndex: number } | null;
-  /** Set only for a credential, and only if the broker can freeze keys. */
+  /** Set only for a credential. */
   credentialKeys?: readonly string[];
   readonly warnings: string[];
   match?: Match;

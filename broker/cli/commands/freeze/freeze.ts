@@ -35,13 +35,7 @@ export function addFreeze(program: Command, context: CliContext): void {
             skipKeySearch,
           });
           const frozen = { kind, subject: target.subject, log: answer.log, warnings: [...answer.warnings] };
-          if (answer.enforcesKeys) return { ...frozen, credentialKeys: answer.credentialKeys };
-          if (kind === 'credential') {
-            frozen.warnings.push(
-              'the broker runs an earlier version that cannot enforce the freeze of a key, so other certificates for the key still work: freeze the workload, or upgrade and repeat the command',
-            );
-          }
-          return frozen;
+          return kind === 'credential' ? { ...frozen, credentialKeys: answer.credentialKeys } : frozen;
         },
         line: (frozen) => outcomeLine(frozen, 'frozen'),
       });

@@ -27,9 +27,8 @@ function contain(logs: object[], { admitted = [], ...listed } = {}) {
   const changes: string[] = [];
   const admin = async (method: string, { kind, subject, since }) => {
     if (method === 'ListFreezes') {
-      return { freezes: [FREEZE], enforcesCutOffs: true, membersWithoutCutOffs: [], ...listed };
+      return { freezes: [FREEZE], ...listed };
     }
-    if (method === 'GetStatus') return { brokers: [{ obstacle: listed.obstacle ?? '' }] };
     changes.push([method, kind, subject, since].join(' ').trim());
     return { log: null };
   };
@@ -94,9 +93,6 @@ it('spares an admitted key, and says how to release another that was first used 
 });
 
 it.each([
-  [{ enforcesCutOffs: false }, 'later version of Lastmile on the broker'],
-  [{ membersWithoutCutOffs: ['b'] }, 'later version of Lastmile on b'],
-  [{ membersWithoutCutOffs: ['b'], obstacle: 'no database' }, 'nothing was changed: no database'],
   [{ freezes: [] }, 'is not frozen'],
   [{ admitted: ['k1'] }, 'before the freeze'],
 ])('changes nothing with %j', async (more, message) => {
@@ -128,12 +124,7 @@ it.each([
 });
 
 it('lifts the freeze despite an accepted gap, and names it', async () => {
-  const admin = async () => ({
-    freezes: [FREEZE],
-    enforcesCutOffs: true,
-    membersWithoutCutOffs: [],
-    log: null,
-  });
+  const admin = async () => ({ freezes: [FREEZE], log: null });
   const gap = {
     cause: 'lost',
     message: 'lost',
@@ -197,12 +188,6 @@ describe('the command line', async () => {
       code: 1,
       err: expect.stringContaining('before the freeze'),
     });
-  });
-
-  it('warns of a member that ignores a listed cut-off', async () => {
-    const freezes = [{ kind: 'cut-off', subject: `${API}@${TIME}` }];
-    cli.answers('ListFreezes', { freezes, enforcesCutOffs: true, membersWithoutCutOffs: ['b'] });
-    expect((await run('freezes')).err).toContain('cut-offs are not enforced by b');
   });
 
   it('warns before it starts a rollback', async () => {

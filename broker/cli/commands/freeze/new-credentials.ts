@@ -31,8 +31,6 @@ export async function unfreezeWithNewCredentials(
   reason: string,
 ): Promise<Contained> {
   const listed = await client.admin('ListFreezes', {});
-  if (listed.membersWithoutCutOffs.length > 0) await requireClusterState(client);
-  requireSupport(listed);
   const cutOff = { workload, time: frozenSince(listed, workload), admitted };
   const { seen, gaps } = await search(workload, cutOff.time);
   requireNewKeys(seen, cutOff);
@@ -50,27 +48,6 @@ export async function unfreezeWithNewCredentials(
     ...new Set(gaps.map((gap) => `keys that were used only in a gap are not frozen: ${gapText(gap)}`)),
   );
   return { kind, subject: workload, log, warnings, cutOff, frozenCredentials };
-}
-
-/** An outage can hide the heartbeats of members that do enforce cut-offs. */
-async function requireClusterState(client: Sources['client']): Promise<void> {
-  // The command fails either way, and a role that unfreezes need not be able to read the status.
-  const status = await client.admin('GetStatus', {}).catch(() => undefined);
-  const obstacle = status?.brokers[0]?.obstacle ?? '';
-  if (obstacle === '') return;
-  throw new CliError(EXIT.failed, `the cluster state is unavailable, so nothing was changed: ${obstacle}`, {
-    advice: `follow the steps in ${lastmile`status`}, then repeat the command`,
-  });
-}
-
-function requireSupport({ enforcesCutOffs, membersWithoutCutOffs }: ListFreezesResponse__Output): void {
-  if (enforcesCutOffs && membersWithoutCutOffs.length === 0) return;
-  const who = enforcesCutOffs ? printable(membersWithoutCutOffs.join(', ')) : 'the broker';
-  throw new CliError(
-    EXIT.failed,
-    `--new-credentials needs a later version of Lastmile on ${who}, so nothing was changed`,
-    { advice: 'upgrade and start every broker, or remove a lost member, then repeat the command' },
-  );
 }
 
 function frozenSince({ freezes }: ListFreezesResponse__Output, workload: string): string {

@@ -59,8 +59,9 @@ export async function explainEntry(
       EXIT.failed,
       `entry ${leaf} is not a request to use a key: it records ${entry.operation}`,
     );
-  if (!page.explanation)
-    throw new CliError(EXIT.failed, `${page.origin} runs an older version, which cannot explain entries`);
+  if (!page.explanation) {
+    throw new CliError(EXIT.failed, `${page.origin} returned no explanation of entry ${leaf}`);
+  }
   const found = {
     explained: explainedOf(page.explanation),
     logged: { leaf, origin: page.origin, isCounted, entry },

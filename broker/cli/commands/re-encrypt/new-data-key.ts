@@ -6,9 +6,8 @@ import { type EnvelopeHeader, openEnvelope, sealEnvelope } from '../../../client
 import { EnvelopeError } from '../../../client/envelope/frames.ts';
 import { isGuessLimited } from '../../../client/envelope/guess-limit.ts';
 import { LastmileError } from '../../../client/transport/errors.ts';
-import { followUp, generateEnvelopeKey, ignoreTooLong } from '../../input/data-key.ts';
+import { followUp, generateEnvelopeKey } from '../../input/data-key.ts';
 import { callWithApproval } from '../../input/request-options.ts';
-import { deniedAs } from '../../shared/denied-request.ts';
 import { ignoreRejection } from './re-encrypt-context.ts';
 import type { ReEncryptRun, StoredInput } from './re-encrypt-run.ts';
 
@@ -58,10 +57,9 @@ export class NewDataKey {
     const opened = this.#opened;
     const made = this.#made;
     if (opened === undefined || made === undefined) throw new Error('the new envelope is not written yet');
-    // Brokers before 0.5.0 ignore `discard`, and may find the ciphertext too long to re-encrypt.
     const discarded = callWithApproval(context, flags, (options) =>
       client.reEncrypt({ ...opened, discard: true }, followUp(options, `discard\0${this.#item}`)),
-    ).catch(ignoreTooLong);
+    );
     await discarded.catch((error: unknown) => {
       // A raw ciphertext was never counted. Its discard only shows that the decryption was part of a rewrap.
       if (opened.raw === undefined || !(error instanceof LastmileError)) throw error;
@@ -77,7 +75,7 @@ export class NewDataKey {
     const send = (step: string, fields: Partial<StoredInput>) =>
       callWithApproval(context, flags, (options) =>
         client.decrypt({ ...input, ...fields }, followUp(options, `${step}\0${this.#item}`)),
-      ).catch(deniedAs({ operation: input.raw ? 'decrypt-raw' : 'decrypt' }));
+      );
     const mayLackContext = flags.addContext === true && input.raw === undefined;
     const unbound = mayLackContext
       ? await send('decrypt without context', { encryptionContext: {} }).catch(ignoreRejection)

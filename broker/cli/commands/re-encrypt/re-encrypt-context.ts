@@ -60,7 +60,7 @@ function explainRejection(error: unknown, flags: ReEncryptFlags): never {
     'CIPHERTEXT_REJECTED: it does not decrypt with this encryption context and associated data',
     {
       advice: flags.addContext
-        ? 'an existing context is never replaced, and brokers before 0.4.0 cannot add one'
+        ? 'an existing context is never replaced'
         : 'if it was encrypted without a context, --add-context adds this one',
     },
   );

@@ -27,7 +27,7 @@ export class ReEncryptRun<Flags extends ReEncryptFlags = ReEncryptFlags> {
     this.versions = new KeyVersions(client);
   }
 
-  /** Returns the version for a new data key under an AES key. Both have a label, and readers before 0.6.0 know only 2. */
+  /** Returns the version for a new data key under an AES key. Versions 2 and 4 both have a label. */
   aesVersionAfter(old: EnvelopeHeader | undefined): 2 | 4 {
     if (old?.version === 4) return 4;
     return this.flags.envelopeVersion === '4' ? 4 : 2;

@@ -59,7 +59,7 @@ const OPTIONS = {
   '--new-data-key':
     'give each envelope a new data key, even if its key version is active; also needs decrypt and generate-data-key',
   '--envelope-version <n>': {
-    help: 'with --new-data-key and an AES key, write this version, which readers before 0.6.0 cannot open; default: version 4 stays, and the rest becomes version 2',
+    help: 'with --new-data-key and an AES key, write this version; default: version 4 stays, and the rest becomes version 2',
     choices: ['4'],
   },
   '--refuse-aes-envelope-v3':

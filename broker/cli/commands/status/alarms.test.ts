@@ -45,7 +45,7 @@ it('prints the verdict, each summary once with its steps, and accepted risks on 
 });
 
 it.each([[[]], [['--json']], [['--all']], [['--all', '--json']]])(
-  '--check with %j exits 1 only while an alarm needs a person, or a broker without records warns',
+  '--check with %j exits 1 only while an alarm needs a person, or a warning has no alarm',
   async (flags) => {
     const check = (answer) => status({ warnings: ['a text'], ...answer }, '--check', ...flags);
     expect((await check({ alarms: [WAITING, accepted('a')] })).code).toBe(0);
@@ -74,19 +74,18 @@ it('lets no summary, step or reason forge a line', async () => {
   expect((await status({ alarms })).lines).toHaveLength(4);
 });
 
-it('--json always has `alarms` with every field, even from a broker that sends only warnings', async () => {
+it('--json always has `alarms` with every field', async () => {
   const alarmsOf = async (answer) => JSON.parse((await status(answer, '--json')).out).alarms;
   expect(await alarmsOf({})).toEqual([]);
   expect(await alarmsOf({ alarms: [WAITING] })).toEqual([
     { ...WAITING, remedy: [{ untilMs: '1000' }], about: [], needsPerson: false, accepted: '' },
   ]);
-  expect(await alarmsOf({ warnings: ['old'] })).toMatchObject([{ summary: 'old', needsPerson: true }]);
 });
 
-it('says in JSON when the list of due certificates is at its limit', async () => {
+it('says in JSON when the broker left out due certificates', async () => {
   shell.answers('GetStatus', {
     state: 'serving',
-    certificates: { due: Array(1000).fill({ kind: 'client' }) },
+    certificates: { due: [{ kind: 'client' }], omitted: 7 },
   });
   expect(JSON.parse((await shell.run(['status', '--json'])).out).omissions).toHaveLength(1);
   expect((await shell.run(['status'])).out).not.toContain('not included');

@@ -21,7 +21,6 @@ export function alarmsText(verdict: string, status: Status): string {
 
 function linesOf(cause: Cause): string[] {
   if (cause.accepted !== '') return [`accepted: ${acceptedText(cause)}`];
-  if (cause.id === '') return [`warning: ${cause.summary}`];
   const effects = cause.effects.flatMap((effect) => withSteps('effect', effect));
   return [...withSteps('warning', cause), ...effects.map((line) => `  ${line}`)];
 }
@@ -39,11 +38,6 @@ export function requireNoAlarm(status: Status): void {
   const needed = causesIn(status).filter(({ needsPerson }) => needsPerson);
   if (needed.length === 0) return;
   const verdict = neededText(alarmsIn(status));
-  if (status.alarms.length === 0) {
-    throw new CliError(EXIT.failed, verdict, {
-      advice: `a broker of release ${status.version} gives no severities, so every warning counts: end them, or upgrade it`,
-    });
-  }
   const ids = [...new Set(needed.map(({ id }) => id))];
   throw new CliError(EXIT.failed, `${verdict}: ${ids.join(', ')}`, {
     advice: `follow the remedies that ${lastmile`status`} prints`,

@@ -67,7 +67,8 @@ beforeEach(async () => {
     if (method === 'ListFreezes' && !isPolicyReadable) {
       throw new LastmileError('POLICY_DENIED', 'no', { code: 'PERMISSION_DENIED', performed: 'no' });
     }
-    return { certificates, freezes, content: Buffer.from(JSON.stringify({ version: 1, rules })) };
+    const renewals = { lines: [], omitted: 0 };
+    return { certificates, renewals, freezes, content: Buffer.from(JSON.stringify({ version: 1, rules })) };
   }
   vi.spyOn(connection, 'withControlClient').mockImplementation((_, __, use) => use({ admin } as never));
 });
@@ -77,9 +78,9 @@ it('passes while every certificate has a quarter of its lifetime left', async ()
   expect(await steps()).toEqual([]);
 });
 
-it('fails if the broker is too old to list its clients', async () => {
+it('fails if the broker does not list its certificates', async () => {
   certificates = null;
-  expect(await run()).toMatchObject({ code: 1, err: expect.stringContaining('upgrade it') });
+  expect(await run()).toMatchObject({ code: 1, err: expect.stringContaining('did not list') });
 });
 
 it.each([
@@ -125,15 +126,6 @@ it('ignores the stale copy of a workload that renews itself, but not a host that
   expect(await steps()).toEqual([starting('a host has not started to renew itself')]);
   certificates = { due: [SEEN] };
   expect(await steps()).toEqual([starting('a host did not start .*#start-again')]);
-});
-
-it.each(['client', 'renewal'])('says when the list of due %s certificates is at its limit', async (kind) => {
-  certificates = { due: Array(999).fill({ ...SEEN, kind, name: 'other' }) };
-  expect(JSON.parse((await run()).out)).not.toHaveProperty('omissions');
-  certificates.due.push({ ...SEEN, kind });
-  expect(JSON.parse((await run()).out).omissions).toMatchObject([
-    { what: `any due ${kind} certificates after the first 1000` },
-  ]);
 });
 
 it('counts the due certificates that the broker left out', async () => {

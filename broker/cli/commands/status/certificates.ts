@@ -25,11 +25,9 @@ export async function certificatesAnswer(
   flags: ConnectionFlags,
   status: Status,
 ): Promise<Answer> {
-  const { certificates, renewals, version } = status;
-  if (!certificates) {
-    throw new CliError(EXIT.failed, `a broker of release ${version} does not list the certificates in use`, {
-      advice: `upgrade it, and until then read the warnings of ${lastmile`status`}`,
-    });
+  const { certificates, renewals } = status;
+  if (!certificates || !renewals) {
+    throw new CliError(EXIT.failed, 'the broker did not list the certificates in use');
   }
   const { config } = await findDeployment(context, flags);
   const { holders } = readInventory(context, config);

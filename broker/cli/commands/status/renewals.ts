@@ -5,9 +5,7 @@ import { table } from '../../shared/output.ts';
 
 const iso = (ms: number): string => new Date(ms).toISOString();
 
-/** Returns no keys for a broker that is too old to list its lines. */
-export function renewalsJson(renewals: RenewalLines | null | undefined): object {
-  if (!renewals) return {};
+export function renewalsJson(renewals: RenewalLines): object {
   return {
     renewals: renewals.lines.map(({ renewedAtMs, notAfterMs, ...line }) => ({
       ...line,
@@ -18,8 +16,8 @@ export function renewalsJson(renewals: RenewalLines | null | undefined): object 
   };
 }
 
-export function renewalsText(renewals: RenewalLines | null | undefined): string {
-  if (!renewals || renewals.lines.length === 0) return '';
+export function renewalsText(renewals: RenewalLines): string {
+  if (renewals.lines.length === 0) return '';
   const rows = renewals.lines.map(({ workload, state, renewedAtMs, notAfterMs, mayBeLater, firstKey }) => [
     workload,
     state,

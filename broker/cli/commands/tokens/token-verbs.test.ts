@@ -30,7 +30,6 @@ describe('tokens', () => {
     ['software', 'yes'],
     ['hardware', 'no'],
     ['unknown', 'unknown'],
-    // An older broker omits the field.
     ['', 'unknown'],
   ])(
     'for a token whose key storage is reported as %j, `tokens list` prints %s in the SOFTWARE column',

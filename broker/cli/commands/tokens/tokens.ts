@@ -209,12 +209,11 @@ function selfTestProgress({ keys, unusableKeys, untestedKeys }: TokenStatus__Out
   return `${tested} of ${tested + untestedKeys} key versions are self-tested; the others are tested on demand`;
 }
 
-/** Returns `no` only for known hardware. Older brokers omit `custody`, and report unknown modules as not software. */
+/** Returns `no` only for known hardware. */
 function softwareOf({ custody }: TokenStatus__Output): string {
   return custody === 'software' ? 'yes' : custody === 'hardware' ? 'no' : 'unknown';
 }
 
-/** Older brokers leave `mode` empty. */
 function modeOf({ mode }: TokenStatus__Output): string {
   return mode === 'fips' ? 'fips' : 'unknown';
 }

@@ -18,7 +18,7 @@ const plan = (flags = '') => run(`workload add app --key a/b --allow sign --dry-
 function activate(...rules: object[]) {
   const all = [{ ...RULE, id: 'other', workloads: [`${APP}-2`] }, ...rules];
   writeFileSync(POLICY, `version: 1\nrules:\n${all.map((rule) => `  - ${JSON.stringify(rule)}\n`).join('')}`);
-  cli.answers('GetPolicy', { content: readFileSync(POLICY) });
+  cli.answersPolicy(readFileSync(POLICY));
 }
 
 beforeEach(() => {

@@ -58,7 +58,7 @@ beforeEach(() => {
   writeFileSync(cli.path('.lastmile/client/minter.json'), JSON.stringify(profile));
   activate(WILDCARD, MINTER);
   hasKeys({ 'a/b': false });
-  cli.broker.answers.set('GetPolicy', () => ({ content: active() }));
+  cli.answersPolicy(active);
   cli.broker.answers.set('ReloadPolicy', () => ({ policyHash: policyHash(active()) }));
 });
 

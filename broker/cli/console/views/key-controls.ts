@@ -20,11 +20,11 @@ import * as part from './parts.ts';
 import type { ReadClient } from './view.ts';
 
 const MAX_REQUESTS = 20;
-const OLDER_BROKER = notice('warning', 'Not available from this version of the broker.');
+const NO_ANSWER = notice('warning', 'The broker did not answer for this key.');
 
 export async function waitingRequests(client: ReadClient, key: string): Promise<Block[]> {
   const list = await client.approvals('List', { key, limit: MAX_REQUESTS });
-  if (list.key !== key) return [OLDER_BROKER];
+  if (list.key !== key) return [NO_ANSWER];
   const blocks = list.approvals.filter(({ state }) => state !== 'expired').map(requestFields);
   if (list.truncated) {
     const text = [
@@ -120,7 +120,7 @@ function scheduleState(effect: LoadedRule['effect'], isOpen: boolean): Inline {
 
 export async function budgetsLeft(client: ReadClient, key: string): Promise<Block[]> {
   const list = await client.admin('ListBudgets', { key, limit: part.MAX_ROWS });
-  if (list.key !== key) return [OLDER_BROKER];
+  if (list.key !== key) return [NO_ANSWER];
   const blocks = part.table(
     list.counters,
     'No lifetime or calendar budget that you can see limits this key.',

@@ -24,16 +24,13 @@ export interface ViewRequest {
 /** A view may throw a `CliError` or `LastmileError`. The page then shows its message and hint. */
 export type View = (request: ViewRequest) => Promise<Document>;
 
-/** Returns a notice instead of a panel's content if the user's role or the broker lacks a method that the panel needs. */
+/** Returns a notice instead of a panel's content if the user's role lacks a method that the panel needs. */
 export async function panel(blocks: () => Promise<readonly Block[]>): Promise<readonly Block[]> {
   try {
     return await blocks();
   } catch (error) {
-    if (!(error instanceof LastmileError)) throw error;
-    const isDenied = error.reason === 'POLICY_DENIED';
-    if (!isDenied && error.code !== 'UNIMPLEMENTED') throw error;
-    const text = `Not available ${isDenied ? 'to your role' : 'from this version of the broker'}: ${error.message}`;
-    return [notice('warning', text), ...additionBlocks(error)];
+    if (!(error instanceof LastmileError) || error.reason !== 'POLICY_DENIED') throw error;
+    return [notice('warning', `Not available to your role: ${error.message}`), ...additionBlocks(error)];
   }
 }
 

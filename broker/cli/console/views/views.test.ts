@@ -536,7 +536,7 @@ it('Search notes an accepted gap as `audit query` does, unless it finds nothing'
 
 it.each([
   ['the role may not list them', undefined, /Not available to your role: no List\b.*no ListBudgets/s],
-  ['an older broker ignores the key', { key: '' }, /(from this version of the broker.*){2}/s],
+  ['the broker ignores the key', { key: '' }, /(did not answer for this key.*){2}/s],
 ])("a key's page does not report that it has no requests or budgets if %s", async (_, answer, warning) => {
   answers['List'] = answer && { ...answer, approvals: [] };
   answers['ListBudgets'] = answer && { ...answer, counters: [] };

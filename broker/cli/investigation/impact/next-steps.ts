@@ -104,27 +104,17 @@ function enforcementSteps({ unenforced }: Assessment): Text[] {
   });
 }
 
-function loginStep(
-  { status, isCa, isRevocable, workload, serial, expiresAt }: Login,
-  reason: string,
-): Text | undefined {
+function loginStep({ status, isCa, workload, serial }: Login, reason: string): Text | undefined {
   if (status !== 'valid' && status !== 'suspended') return undefined;
   if (isCa) {
-    const first = isRevocable ? '' : 'An older broker accepts revoked CAs, so upgrade or stop it. ';
     return commandStep(
-      `${first}Unless its key is safe, revoke the subordinate CA, which ends every certificate under it, and remove it from any trust bundle`,
-      lastmileLine`certificates revoke --serial ${serial} --reason ${reason}`,
-    );
-  }
-  if (isRevocable) {
-    return commandStep(
-      `End the login of ${workload} permanently`,
+      'Unless its key is safe, revoke the subordinate CA, which ends every certificate under it, and remove it from any trust bundle',
       lastmileLine`certificates revoke --serial ${serial} --reason ${reason}`,
     );
   }
   return commandStep(
-    `An older broker accepts revoked logins, so keep this name frozen until ${expiresAt}`,
-    lastmileLine`freeze workload ${workload} --reason ${reason}`,
+    `End the login of ${workload} permanently`,
+    lastmileLine`certificates revoke --serial ${serial} --reason ${reason}`,
   );
 }
 
@@ -168,7 +158,7 @@ function credentialSteps(suspect: SuspectReport, reason: string): Text[] {
   const { count, listed } = unfrozenCredentials;
   if (kind === 'credential' && count === 0) {
     return [
-      advice`The key of ${name} is unknown, or a broker is too old to freeze it. Upgrade every broker, then give the certificate file to ${mention('freeze credential')}. Until then, freeze its workload.`,
+      advice`The key of ${name} is unknown. Give the certificate file to ${mention('freeze credential')}. Until then, freeze its workload.`,
     ];
   }
   const steps: Text[] = listed.map((one) => commandStep(reasonToFreeze(suspect), freezeCommand(one, reason)));

@@ -303,19 +303,6 @@ it.each([
   );
 });
 
-it('ignores a cut-off while a broker of 0.4.0 runs', async () => {
-  const attested = { evidence: [{ kind: 'oidc', digest: 'token', issuedAt: 0 }] };
-  const attestation = use('old', 'Attestation.Attest', undefined, { kind: 'attestation', attested });
-  await using one = await spread(
-    [attestation, FREEZE, freezeKey('old'), cutOff(at(1)), UNFREEZE],
-    ['a'],
-    () => 0,
-  );
-  const [{ log }] = one.logs;
-  const page = async (...query) => ({ ...(await log.page(...query)), start: { origin: '' } });
-  expect((await impactOf([{ origin: 'a', log: { ...log, page } }], one.now)).verdict).toBe('not-contained');
-});
-
 it("gives the workload's verdict in the periodic report if only the cited credential is frozen", async () => {
   const history = [
     use('old'),

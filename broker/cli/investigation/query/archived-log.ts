@@ -151,9 +151,7 @@ async function joined(old: LogQueries, live: LogQueries, end: number): Promise<L
   const early = await logStartOf(old, oldPage, hasOldLoss ? undefined : []);
   const { prunedBefore } = oldPage;
   const losses = [...(early.losses ?? []), ...(late.losses ?? []).filter(({ leaf }) => leaf >= end)];
-  // An empty origin marks an older broker, so the archive's must not replace it.
-  const origin = late.origin === '' && { origin: '' };
-  const start = { ...late, ...early, ...origin, prunedBefore, losses, acceptedGaps: late.acceptedGaps ?? [] };
+  const start = { ...late, ...early, prunedBefore, losses, acceptedGaps: late.acceptedGaps ?? [] };
   const { entries: _entries, total: _total, isTotalExact: _isExact, rest: _rest, ...ofLive } = livePage;
   // Retention may have pruned more meanwhile, which leaves a gap after the archive's part.
   const coverageOf = (answer: Coverage) => (answer.prunedBefore > end ? {} : { prunedBefore, start });

@@ -24,15 +24,9 @@ export function brokerQueries(
         withTotal,
       });
       const { total, logSize, prunedBefore, scoped, continueFrom: from, continueBefore: before } = answer;
-      // An older broker ignores `filter`, returns all entries and reports no total.
-      if (total < answer.entries.length)
-        throw new CliError(
-          EXIT.failed,
-          'the broker runs an earlier version that does not support this query',
-          {
-            advice: 'upgrade it, or query a copy of its log with --directory',
-          },
-        );
+      if (total < answer.entries.length) {
+        throw new CliError(EXIT.failed, 'the broker returned more entries than match the query');
+      }
       const entries = answer.entries.map(loggedEntry);
       const rest = before === 0 ? undefined : { from, before };
       if (rest) onProgress?.(positionText(oldestFirst ? from : before, logSize));

@@ -37,14 +37,13 @@ it.each([
   for (const { client } of brokers) expect(client.admin).not.toHaveBeenCalled();
 });
 
-it('a cluster-wide findings list warns about a broker too old to answer and one with anomaly detection off', async () => {
-  const old = broker('old', []);
-  const error = new LastmileError('REQUEST_INVALID', 'unknown method', { performed: 'no' });
-  old.client.audit = () => Promise.reject(Object.defineProperty(error, 'code', { value: 'UNIMPLEMENTED' }));
-  const client = clusterClient([old, broker('a', [], 'off'), broker('b', ['canary-1'])], []);
+it('a cluster-wide findings list warns about a broker that fails and one with anomaly detection off', async () => {
+  const busy = broker('busy', []);
+  busy.client.audit = () => Promise.reject(new LastmileError('BUSY', 'try later', { performed: 'no' }));
+  const client = clusterClient([busy, broker('a', [], 'off'), broker('b', ['canary-1'])], []);
   expect(await client.audit('ListFindings', {})).toMatchObject({
     state: 'off',
     findings: [{ id: 'canary-1@b' }],
-    problems: ['a: anomaly detection is off', 'the findings of old were not read: it runs an older version'],
+    problems: ['a: anomaly detection is off', 'the findings of busy were not read: try later'],
   });
 });

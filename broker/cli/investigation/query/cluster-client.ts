@@ -52,8 +52,7 @@ async function findingsAt(
   for (const [i, result] of results.entries()) {
     if (result.status === 'fulfilled') continue;
     if (!(result.reason instanceof LastmileError)) throw result.reason;
-    const why = result.reason.code === 'UNIMPLEMENTED' ? 'it runs an older version' : result.reason.message;
-    unread.push(`the findings of ${brokers[i]!.origin} were not read: ${why}`);
+    unread.push(`the findings of ${brokers[i]!.origin} were not read: ${result.reason.message}`);
   }
   const each = [...new Map(responses.map((one) => [one.answer.origin, one])).values()];
   const holders = each.filter(

@@ -114,7 +114,7 @@ export function outcomeOf(entry: Entry): string {
   return isEmergencyUse(entry) ? 'emergency' : 'allow';
 }
 
-/** Such an entry has a reason only for the sake of earlier releases. Nothing failed. */
+/** The format of such an entry has a reason, although nothing failed. */
 function isCatalogRecord({ kind, operation }: Entry): boolean {
   return kind === 'key-proof' && operation === CATALOG_RECORD;
 }
@@ -136,7 +136,7 @@ export function reasonOrRule(entry: Entry): string {
   return isAsked ? `${cause} (emergency request)`.trimStart() : cause;
 }
 
-/** Attributes a vote to its approver. Older versions recorded the submitter's SPIFFE ID as the subject. */
+/** Attributes a vote to its approver. In some stored entries, the subject is the submitter's SPIFFE ID. */
 function subjectOf(entry: Entry): string {
   const { approver } = detailOf(entry);
   return entry['kind'] === 'approval' && typeof approver === 'string'

@@ -90,7 +90,7 @@ function arePeers(one: AccessLog, other: AccessLog): boolean {
   const ones = clusterOf(one);
   const others = clusterOf(other);
   if (!ones.isDisjointFrom(others)) return true;
-  // Early releases do not record a member's peers.
+  // A manifest without `peers` does not record a member's peers.
   return (
     ones.size === 1 && others.size === 1 && [one, other].every(({ entries }) => entries.some(isInCluster))
   );

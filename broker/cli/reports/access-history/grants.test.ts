@@ -96,12 +96,12 @@ it('does not take the first entry of a restored log for a grant', async () => {
   expect((await grantsOf([restored, old], { workload }, texts)).changes).toMatchObject([{ by: id('ann') }]);
 });
 
-it('advises an upgrade if a text is missing, and a --since that avoids the gap but keeps later changes', async () => {
+it('advises a running broker if a text is missing, and a --since that avoids the gap but keeps later changes', async () => {
   const one = await openLog();
   await one.activate('', 'A');
   await one.activate('A', 'B', { by: id('ann'), differences: [GAIN] });
-  const [skip, upgrade] = (await grantsOf([one], { workload }, noTexts)).advice;
-  expect(upgrade).toContain('upgrade');
+  const [skip, ask] = (await grantsOf([one], { workload }, noTexts)).advice;
+  expect(ask).toContain('ask a running broker');
   const [, since] = skip.split('--since ');
   expect(await grantsOf([one], { workload, since }, noTexts)).toMatchObject({
     changes: [{ by: id('ann') }],

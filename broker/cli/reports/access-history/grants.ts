@@ -21,8 +21,7 @@ export interface Grant extends Citation, Authorship {
   readonly access: readonly AccessLine[];
 }
 
-const FIND_TEXTS =
-  'for earlier changes, ask a running broker that enforced those policies, and upgrade it first if it is older than 0.7.0';
+const FIND_TEXTS = 'for earlier changes, ask a running broker that enforced those policies';
 
 /** Returns the changes newest first. `advice` says how to close or avoid the `gaps`. */
 export async function grantsOf(

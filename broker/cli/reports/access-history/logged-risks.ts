@@ -1,6 +1,6 @@
 /**
  * Finds what is dangerous in the lines that describe a change, which any release may have written. A copy of the log
- * has nothing else: it lacks the policies' texts, and before release 0.8.0 also the administrators.
+ * has nothing else: it lacks the policies' texts, and may lack the administrators.
  */
 
 import { byDanger, GAIN, OTHER_GAIN, PEOPLE_PARTS, type Risk, workloadRisks } from './change-danger.ts';

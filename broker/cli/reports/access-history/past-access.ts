@@ -110,7 +110,7 @@ function unknownAdministrators({ administrators }: AccessState): Unknown[] {
     return [unknown('administrators', 'the administrators are not known: no broker had started yet')];
   }
   if (unlisted.length === 0) return [];
-  const message = `the administrators of ${someOf(unlisted)} are not known, and are left out: its log did not have them then, as before release 0.8.0`;
+  const message = `the administrators of ${someOf(unlisted)} are not known, and are left out: its log did not have them then`;
   return [unknown('administrators', message)];
 }
 

@@ -12,7 +12,7 @@ export interface AccessState {
   readonly policy: string | undefined;
   /** The policy of each member, by origin. In a staged rollout, `policy` is that of the first members. */
   readonly enforced: ReadonlyMap<string, string>;
-  /** By origin. A list is undefined if the manifest lacks it, as before release 0.8.0, or its log was not read. */
+  /** By origin. A list is undefined if the manifest lacks it, or its log was not read. */
   readonly administrators: ReadonlyMap<string, readonly string[] | undefined>;
   /** Undefined before the first freeze. `frozenIn` lists them. */
   readonly freezes: FreezeChange | undefined;

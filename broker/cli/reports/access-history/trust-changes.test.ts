@@ -33,7 +33,7 @@ it('lists changed trust files, but no plain restart and no refreshed bundle', as
   expect(await listed()).toEqual(['a changed', 'b removed', 'c added']);
 });
 
-it('uses the combined digest of an earlier release, and lists no upgrade', async () => {
+it('uses the combined digest of entries without `trustFiles`, and lists no change of format', async () => {
   await manifest({ trustBundle: '1' });
   await manifest({ trustBundle: '2' });
   await manifest({ trustBundle: '2', trustFiles: { a: '1' } });

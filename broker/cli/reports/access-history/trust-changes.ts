@@ -79,7 +79,7 @@ function changeOfMembers(step: AccessStep): Change | undefined {
 }
 
 function changedFiles(before: Facts, after: Facts): string[] {
-  // Releases up to 0.3 record one digest for all trust bundles and `people_ca`.
+  // Entries without `trustFiles` record one digest for all trust bundles and `people_ca`.
   if (!before['trustFiles'] || !after['trustFiles'])
     return before['trustBundle'] === after['trustBundle'] ? [] : ['a trust bundle or people_ca changed'];
   const earlier = new Map(Object.entries(before['trustFiles']));

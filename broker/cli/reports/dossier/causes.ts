@@ -7,7 +7,7 @@ export interface Cause {
 }
 
 export const LOG_PUBLIC_KEYS =
-  'a broker of release 0.8.0 or later logs each public key when it starts; if that entry was pruned, create the dossier with --archive';
+  'a broker logs each public key when it starts; if that entry was pruned, create the dossier with --archive';
 const NEW_KEY = 'no evidence can attest such a version; generate a new key on one HSM, as not exportable';
 
 const ADVICE = {

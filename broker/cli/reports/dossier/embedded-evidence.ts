@@ -1,6 +1,6 @@
 /**
  * Encodes the statements and certificates that a dossier embeds. They are built from what was parsed, never from a
- * file's bytes, so nothing else in a file reaches the auditor. Release 0.8.0 reads every form that is used here.
+ * file's bytes, so nothing else in a file reaches the auditor.
  */
 
 import { basename } from 'node:path';
@@ -53,7 +53,7 @@ class PartEncoder {
     for (const { sha256 } of unseen) this.#seen.add(sha256);
     const parts = marvell === undefined ? [] : [marvell];
     parts.push(...bundles.map(pkcs7Of));
-    // Release 0.8.0 reads a Luna's chain only as PKCS#7.
+    // A dossier holds a Luna's chain as PKCS#7.
     for (const { sha256 } of unseen) {
       const chain = this.#lunaChains.get(sha256);
       if (chain !== undefined) parts.push(pkcs7Of(chain));

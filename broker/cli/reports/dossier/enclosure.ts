@@ -7,13 +7,13 @@ import type { Receipt } from './receipts.ts';
 /** The part of a dossier that can be verified. */
 export interface Enclosure {
   readonly receipts: readonly Receipt[];
-  /** The statements and the certificates of their chains. Release 0.8.0 embedded the user's whole files. */
+  /** The statements and the certificates of their chains. A stored dossier may instead have the user's whole files. */
   readonly attestationFiles: readonly EvidenceFile[];
 }
 
 interface EncodedEnclosure {
   readonly receipts: readonly Receipt[];
-  /** Absent in the dossiers of release 0.7.0 and earlier. */
+  /** Absent in dossiers whose format has no key attestations. */
   readonly attestationFiles?: readonly { readonly name: string; readonly bytes: string }[];
 }
 

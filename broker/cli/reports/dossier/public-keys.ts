@@ -11,7 +11,7 @@ import type { KeyFacts } from './collect.ts';
 /** What a `key-proof` entry says about a version on one token. */
 interface Proof<Source> extends VersionName {
   readonly serial: string;
-  /** Absent for a secret key, and in the entries of release 0.7.0 and earlier. */
+  /** Absent for a secret key, and in entries that record no digest. */
   readonly sha256: string | undefined;
   readonly source: Source;
 }

@@ -79,10 +79,7 @@ export function detectorProblems(detector: Broker['detector']): Record<'gaps' | 
   return { gaps, notes };
 }
 
-/**
- * True if the broker raises this alarm. An accepted risk still fails its check: only a baseline accepts a failure.
- * The checks also keep their own evidence, because brokers up to release 0.6.0 send no alarms.
- */
+/** True if the broker raises this alarm. An accepted risk still fails its check: only a baseline accepts a failure. */
 function hasRisk({ access }: Broker, id: AlarmId, token?: string): boolean {
   const risks = access?.risks?.filter((risk) => risk.id === id) ?? [];
   return risks.some(({ about }) => token === undefined || about.includes(token));

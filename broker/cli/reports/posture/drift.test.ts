@@ -28,7 +28,7 @@ it('finds no drift if only the order of the brokers or the encoding of the polic
 });
 
 it.each([
-  ['is older', [A, B], [A, broker('b', { settings: {} })], /does not report/],
+  ['reports no settings', [A, B], [A, broker('b', { settings: {} })], /settings could not be read/],
   ['was older', [A, broker('b', { settings: {} })], [A, B], /baseline lacks/],
   ['denies the call', [A, B], [A, { origin: 'b' }], /could not be read/],
   ['is new', [A], [A, B], /not in the baseline/],

@@ -57,8 +57,7 @@ function policiesDrift(before: Snapshot, after: Snapshot, budgetLosses: readonly
 
 function settingsDrift(origin: string, before: Broker | undefined, after: Broker | undefined): Drift[] {
   if (after === undefined) return [unknown(origin, 'unreadBroker')];
-  if (after.policy === null) return [unknown(origin, 'unreadSettings')];
-  if (after.settings === null) return [unknown(origin, 'oldBroker')];
+  if (after.settings === null) return [unknown(origin, 'unreadSettings')];
   if (before === undefined) return [unknown(origin, 'newBroker')];
   if (before.settings === null) return [unknown(origin, 'noEarlierSettings')];
   return compareSettings(byName(before.settings), byName(after.settings)).map(

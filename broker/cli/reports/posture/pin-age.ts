@@ -5,7 +5,7 @@ import { unknownCause } from './unknown-causes.ts';
 
 type Verdict = string | { readonly caveat: string } | { readonly unknown: string };
 
-/** Gives no row for a token that is exempt or was never reached, or for a broker whose release dates no PIN. */
+/** Gives no row for a token that is exempt or was never reached. */
 export function pinAges(
   origin: string,
   tokens: readonly (DatedPin & { readonly name: string })[],

@@ -42,7 +42,6 @@ export function takeSnapshot(
     const settings = Object.entries(access.settings)
       .sort(([a], [b]) => (a < b ? -1 : 1))
       .map(([name, value]) => ({ name, value }));
-    // Brokers up to release 0.3.0 return no settings.
     return { origin, policy: texts.indexOf(text), settings: settings.length > 0 ? settings : null };
   });
   const keys = versions === undefined ? null : [...new Set(versions.map(({ key }) => key))].sort();

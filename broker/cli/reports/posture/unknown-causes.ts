@@ -14,7 +14,6 @@ const CAUSES = {
   unreadPolicy: 'its policy could not be read',
   unreadSettings: 'its settings could not be read',
   unreadBroker: 'it is in the baseline, but was not read: if you removed it, write a new baseline',
-  oldBroker: 'its release does not report its settings: upgrade it',
   newBroker: `it is not in the baseline: ${RENEW}`,
   noEarlierPolicy: `the baseline lacks its policy: ${RENEW}`,
   noEarlierKeys: `it changed, and the baseline does not say which keys existed: ${RENEW}`,

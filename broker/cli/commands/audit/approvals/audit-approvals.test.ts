@@ -83,7 +83,7 @@ async function used(): Promise<{
   return { use: { leafIndex: 99, entry }, sources, policy };
 }
 
-describe('verifying an approved key use that an older release logged', () => {
+describe('verifying an approved key use whose entry has fewer approval details', () => {
   async function legacy(change = {}) {
     const { use, sources } = await used();
     const { id, votes, use: number } = use.entry.inputs.approval;
@@ -97,7 +97,7 @@ describe('verifying an approved key use that an older release logged', () => {
     return { use: { ...use, entry: { ...use.entry, inputs, ...change } }, sources };
   }
 
-  it('passes and lists the fields that the old release did not record', async () => {
+  it('passes and lists the fields that the entry does not record', async () => {
     const { use, sources } = await legacy();
     const checked = await verifyEntryApproval(use, sources);
     expect(() => requireValidApproval(checked)).not.toThrow();

@@ -142,7 +142,7 @@ it('`audit verify` says how many findings of each kind it does not list', async 
   }
   const { reader } = fixture.log;
   const { note: checkpoint } = await reader.witnessedCheckpoint();
-  shell.answers('GetCheckpoint', { checkpoint, verifierKey: fixture.signer.verifierKey });
+  shell.answers('GetCheckpoint', { checkpoint, verifierKeys: [fixture.signer.verifierKey] });
   shell.broker.answers.set('ReadTile', async ({ path }) => {
     const content = await readIfPresent(fixture.storage, path);
     if (content === undefined) throw refusal('REQUEST_INVALID', 'no', 'the log has no such file');

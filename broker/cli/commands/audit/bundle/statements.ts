@@ -91,7 +91,7 @@ export function ownStatements(
   const { proves, doesNotProve } = logStatements(logs, isKeyFromBroker);
   if (logs.some((log) => possibleUses(log) > 0)) {
     doesNotProve.push(
-      'that no withheld entry is a key use: uses for another subject are withheld, and entries from before release 0.6.0 lack the proof',
+      'that no withheld entry is a key use: uses for another subject are withheld, and entries without `lastUse` lack the proof',
     );
   }
   return {

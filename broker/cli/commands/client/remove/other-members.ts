@@ -41,7 +41,7 @@ export async function askOtherMembers(instance: Instance, flags: ConnectionFlags
 
 async function describeMember(client: ControlClient): Promise<Member> {
   const { files } = await client.admin('GetPolicy', {});
-  if (!files) throw new Error('this release does not report its administrators');
+  if (!files) throw new Error('it did not report its administrators');
   const { freezes } = await client.admin('ListFreezes', {});
   return { ...(await identify(client)), administrators: files.administrators, freezes };
 }

@@ -36,7 +36,7 @@ const hasKey = (version: object) =>
 
 function activate(policy: object) {
   writeFileSync(at('policy.yaml'), stringify({ version: 1, rules: [RULE], ...policy }));
-  cli.answers('GetPolicy', { content: readFileSync(at('policy.yaml')) });
+  cli.answersPolicy(readFileSync(at('policy.yaml')));
 }
 
 function configure(...issuers: object[]) {
@@ -164,7 +164,7 @@ it('reports a change for a missing CA file, profile, issuer or role, and none ot
   cli.answers('ReloadConfiguration', {});
   cli.broker.answers.set('ReloadPolicy', () => ({ policyHash: policyHash(readFileSync(at('policy.yaml'))) }));
   expect(JSON.parse((await run()).out).changed).toBe(true);
-  cli.answers('GetPolicy', { content: readFileSync(at('policy.yaml')) });
+  cli.answersPolicy(readFileSync(at('policy.yaml')));
   expect((await plan()).changed).toBe(false);
 
   for (const file of ['people-ca.pem', 'client/sso-auditor.json']) {

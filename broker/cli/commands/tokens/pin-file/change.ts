@@ -235,7 +235,6 @@ async function requireNoPlan(change: Change): Promise<void> {
   const status = await startedToken(change);
   const plan = await restingPlan(change);
   if (plan.pinAdvice !== '') throw refusal(token, plan.pinAdvice);
-  if (plan.pinInUse === '') throw refusal(token, 'the running broker is too old for --new-pin-file');
   if (usesOnlyPinFile(plan) && (isServing(status) || status.state === 'draining')) return;
   throw new CliError(
     EXIT.failed,
