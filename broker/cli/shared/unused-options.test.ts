@@ -33,43 +33,10 @@ describe('an option without effect', () => {
       '--as',
       ['policy', 'explain', '--workload', 'w', '--operation', 'random', '--policy', 'p.yaml', '--as', 'a'],
     ],
-    [
-      '--control',
-      ['sign', 'k', 'p.yaml', '--as', 'payments', '--algorithm', 'ES256', '--control', '127.0.0.1:1'],
-    ],
-    ['--target', ['status', '--target', '127.0.0.1:1']],
     ['--signing-input', ['approvals', 'show', 'id', '--attachment', 'f', '--signing-input']],
     ['--json', ['approvals', 'show', 'id', '--signing-input', '--json']],
     ['--yes', ['approvals', 'approve', 'id', '--signature', 's', '--yes']],
     ['--instance', [...OFFLINE.verify, '--instance', 'i']],
-  ])('%s gets a warning and does not change the outcome of %j', async (option, argv) => {
-    const run = await shell.run(argv);
-    const warnings = argv.includes('--json') ? JSON.parse(run.err).warnings.join('\n') : run.err;
-    expect(warnings).toContain(`ignoring ${option}: `);
-    const isFlag = ['--json', '--yes', '--signing-input'].includes(option);
-    const without = await shell.run(argv.toSpliced(argv.indexOf(option), isFlag ? 1 : 2));
-    expect([run.code, run.out]).toEqual([without.code, without.out]);
-    expect(without.err).not.toContain('ignoring');
-  });
-
-  it('reports the warnings as one JSON document on stderr with --json, and keeps stdout valid JSON', async () => {
-    shell.answers('GenerateRandom', { random: Buffer.from('abc'), log: { origin: 'o', leafIndex: 1 } });
-    const run = await shell.run(
-      'random 3 --as payments --json --encoding hex --control 127.0.0.1:1'.split(' '),
-    );
-    expect([run.code, JSON.parse(run.out).random]).toEqual([0, 'YWJj']);
-    expect(JSON.parse(run.err)).toEqual({
-      warnings: [expect.stringMatching(/^ignoring --encoding/), expect.stringMatching(/^ignoring --control/)],
-    });
-  });
-
-  it('lists all ignored options in one warning, and omits the options that take effect', async () => {
-    const options = ['--cka-id', '01', '--mechanism', 'aes-kwp', '--unwrapping-key', '02', '--narrow'];
-    const { err } = await shell.run([...IMPORT, ...options]);
-    expect(err).toMatch(/^warning: ignoring --unwrapping-key, --mechanism: /);
-  });
-
-  it.each([
     [
       '--narrow',
       [...IMPORT, '--wrapped', 'w', '--unwrapping-key', '01', '--mechanism', 'aes-kw', '--narrow'],
@@ -86,4 +53,25 @@ describe('an option without effect', () => {
       expect(run.err).toContain(`${option} would have no effect: `);
     },
   );
+
+  it('lists all unused options in one error, and omits the options that take effect', async () => {
+    const options = ['--cka-id', '01', '--mechanism', 'aes-kwp', '--unwrapping-key', '02', '--narrow'];
+    const { err } = await shell.run([...IMPORT, ...options]);
+    expect(err).toMatch(/^error: --unwrapping-key, --mechanism would have no effect: /);
+  });
+});
+
+describe("the other listener's address", () => {
+  it('gets a warning', async () => {
+    shell.answers('GetStatus', { state: 'serving' });
+    const run = await shell.run(['status', '--target', '127.0.0.1:1']);
+    expect(run).toMatchObject({ code: 0, err: expect.stringContaining('ignoring --target: ') });
+  });
+
+  it('is reported as one JSON document on stderr with --json, which keeps stdout valid JSON', async () => {
+    shell.answers('GenerateRandom', { random: Buffer.from('abc'), log: { origin: 'o', leafIndex: 1 } });
+    const run = await shell.run('random 3 --as payments --json --control 127.0.0.1:1'.split(' '));
+    expect([run.code, JSON.parse(run.out).random]).toEqual([0, 'YWJj']);
+    expect(JSON.parse(run.err)).toEqual({ warnings: [expect.stringMatching(/^ignoring --control/)] });
+  });
 });

@@ -1,4 +1,4 @@
-/** Reports options that would have no effect, so that the user does not assume that they were applied. */
+/** Refuses options that would have no effect, so that the user does not assume that they were applied. */
 
 import type { Command } from 'commander';
 import { CliError, EXIT } from '../../common/errors/cli-error.ts';
@@ -15,26 +15,7 @@ const CONNECTION_OPTIONS = [
   'timeout',
 ];
 
-/** Earlier releases silently ignored these options, so existing scripts may pass them. */
-const WARN_ONLY: Readonly<Record<string, readonly string[]>> = {
-  sign: ['encoding'],
-  random: ['encoding'],
-  mac: ['encoding', 'out'],
-  'public-key': ['format'],
-  'keys import': ['unwrappingKey', 'mechanism'],
-  'policy check': CONNECTION_OPTIONS,
-  'policy explain': CONNECTION_OPTIONS,
-  'policy simulate': CONNECTION_OPTIONS,
-  'policy suggest': CONNECTION_OPTIONS,
-  'audit verify': CONNECTION_OPTIONS,
-  'audit accept': ['instance'],
-  'approvals show': ['json', 'signingInput'],
-  'approvals approve': ['yes', 'attachment'],
-  init: ['instance'],
-  serve: ['instance'],
-};
-
-/** `names` are attribute names, such as `publicKey`. Options in `WARN_ONLY` cause only a warning. */
+/** `names` are attribute names, such as `publicKey`. @throws CliError */
 export function rejectUnusedOptions(command: Command, names: readonly string[], because: string): void {
   const given = command.options.filter(
     (option) =>
@@ -42,30 +23,12 @@ export function rejectUnusedOptions(command: Command, names: readonly string[], 
       command.getOptionValueSource(option.attributeName()) === 'cli',
   );
   if (given.length === 0) return;
-  const listed = (options: typeof given) => options.map(({ long, short }) => long ?? short).join(', ');
-  const warnOnly = WARN_ONLY[pathOf(command).join(' ')] ?? [];
-  const refused = given.filter((option) => !warnOnly.includes(option.attributeName()));
-  if (refused.length > 0)
-    throw new CliError(EXIT.usage, `${listed(refused)} would have no effect: ${because}`, {
-      advice: 'remove it from the command',
-    });
-  listeners.get(rootOf(command))?.(`ignoring ${listed(given)}: ${because}`);
+  const listed = given.map(({ long, short }) => long ?? short).join(', ');
+  throw new CliError(EXIT.usage, `${listed} would have no effect: ${because}`, {
+    advice: 'remove it from the command',
+  });
 }
 
 export function rejectConnectionOptions(command: Command, because: string): void {
   rejectUnusedOptions(command, CONNECTION_OPTIONS, because);
-}
-
-const listeners = new WeakMap<Command, (warning: string) => void>();
-
-export function onIgnoredOptions(program: Command, warn: (warning: string) => void): void {
-  listeners.set(program, warn);
-}
-
-function rootOf(command: Command): Command {
-  return command.parent === null ? command : rootOf(command.parent);
-}
-
-function pathOf(command: Command): string[] {
-  return command.parent === null ? [] : [...pathOf(command.parent), command.name()];
 }

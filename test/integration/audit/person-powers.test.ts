@@ -49,7 +49,7 @@ it('shows an auditor the votes and the rules of a person in one answer', async (
 });
 
 it('the review of a past time exits 5 only while a request may have been approved and unused', async () => {
-  const sign = 'sign release/code --algorithm ES256 --encoding base64 --as payments --json';
+  const sign = 'sign release/code --algorithm ES256 --as payments --json';
   async function reviewNow() {
     // An entry of the same millisecond would not count.
     await delay(2);

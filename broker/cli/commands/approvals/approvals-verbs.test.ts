@@ -275,7 +275,7 @@ it('approve does not show the list of another request that the broker names as t
   expect(err).not.toContain('doc.tar');
 });
 
-describe('approve --require-attachment', () => {
+describe('approve --attachment', () => {
   const list = `${'a'.repeat(64)}  app.tar\n`;
   const manifest = { kind: 'manifest', sha256: sha256(list), bytes: list.length, files: 1 };
   const CHECKED = '--attachment my.sums --require-attachment';
@@ -308,11 +308,11 @@ describe('approve --require-attachment', () => {
   });
 
   it.each([ACT.content, { kind: 'any' }, { kind: 'not-shown', sha256: sha256('a'), bytes: 32 }])(
-    'casts no vote for content of the kind $kind, where --attachment alone only warns',
+    'casts no vote for content of the kind $kind, with or without --require-attachment',
     async (content) => {
       const err = expect.stringContaining('the request has no attachment');
       expect(await approve(content, CHECKED)).toMatchObject({ code: 4, err, hasVoted: false });
-      expect(await approve(content, '--attachment my.sums')).toMatchObject({ code: 0, err, hasVoted: true });
+      expect(await approve(content, '--attachment my.sums')).toMatchObject({ code: 4, err, hasVoted: false });
     },
   );
 

@@ -250,8 +250,7 @@ function addApprove(approvals: Command, context: CliContext): void {
       '--approver <name>': "name of the signer, when you submit another approver's signature",
       '--attachment <file>':
         'the content that you reviewed, or a checksum list in any form that sign-files reads; required if the request contains only its digest',
-      '--require-attachment':
-        'with --attachment: exit with code 4, instead of warning, if the request has no attachment to compare',
+      '--require-attachment': 'refuse to run without --attachment',
       '--yes': 'skip the confirmation prompt; give the full ID that `approvals show` printed',
     },
     examples: [
@@ -266,18 +265,14 @@ function addApprove(approvals: Command, context: CliContext): void {
       if (flags.signature === undefined) return;
       rejectUnusedOptions(command, ['yes'], '--signature does not prompt for confirmation');
     },
-    async run(connect, { args: { id }, flags, command }) {
+    async run(connect, { args: { id }, flags }) {
       const approval = await get(connect, id);
       const act = parseDocument(approval);
-      if (!hasAttachment(act.content)) {
-        // The requester chooses the kind of content, so it could otherwise avoid the comparison.
-        if (flags.requireAttachment === true) {
-          throw new CliError(EXIT.unverified, 'the request has no attachment to compare with your file', {
-            advice: `no vote was cast; see what it asks for with ${lastmile`approvals show ${id}`}`,
-          });
-        }
-        const because = 'the request has no attachment; --require-attachment refuses such a request';
-        rejectUnusedOptions(command, ['attachment'], because);
+      // The requester chooses the kind of content, so it could otherwise avoid the comparison.
+      if (flags.attachment !== undefined && !hasAttachment(act.content)) {
+        throw new CliError(EXIT.unverified, 'the request has no attachment to compare with your file', {
+          advice: `no vote was cast; see what it asks for with ${lastmile`approvals show ${id}`}`,
+        });
       }
       const list = await fetchList(connect, approval);
       const proof =

@@ -46,7 +46,7 @@ const impact = (line: string) =>
 
 it('`audit impact` on a log copy lists remediation steps before exposed data keys, counts omitted rows and escapes log text', async () => {
   const { code, out, err } = await impact(
-    '--issuer github --claim run_id --not-in - --limit 1 --entries found',
+    '--issuer github --claim run_id --known-good - --limit 1 --entries found',
   );
   expect(code, err).toBe(0);
   expect(out).toMatch(/affected: +3; 3 others have a known-good run_id/);

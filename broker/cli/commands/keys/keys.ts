@@ -97,7 +97,7 @@ When to use each rotation command:
 
 const SUBCOMMANDS: readonly Subcommands[] = [
   [['list'], async () => addList],
-  [['mine', 'usable'], async () => addMine],
+  [['mine'], async () => addMine],
   [['watch'], async () => (await import('./key-watch.ts')).addKeyWatch],
   [['show'], async () => addShow],
   [['consumers'], async () => (await import('./key-consumers.ts')).addKeyConsumers],
@@ -146,7 +146,6 @@ function addList(keys: Command, context: CliContext): void {
 
 function addMine(keys: Command, context: CliContext): void {
   commandsOf(keys, context)('mine', {
-    aliases: ['usable'],
     summary: 'list the keys that your workload may use',
     description: 'List the keys that a workload may use, with the allowed operations. For workloads.',
     examples: ['lastmile keys mine --as payments'],

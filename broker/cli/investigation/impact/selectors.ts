@@ -84,7 +84,6 @@ export const SELECTOR_OPTIONS = {
   '--known-good <file>': several(
     'list of unaffected values of that claim: lines, CSV, JSON or JSON Lines; - for standard input',
   ),
-  '--not-in <file>': several('alias of --known-good'),
   ...LIST_OPTIONS,
   '--since <time>': {
     help: 'start of the compromise: RFC 3339, or a time ago such as 42d; default: the start of the log',
@@ -159,7 +158,7 @@ async function claimsOf(
     else throw usage('uses can be grouped by only one claim: give every other --claim a value');
   }
   let knownGood: ReadonlySet<string> | undefined;
-  for (const file of [...(flags.knownGood ?? []), ...(flags.notIn ?? [])]) {
+  for (const file of flags.knownGood ?? []) {
     if (claim === undefined)
       throw usage('name the claim that the list applies to, as in --issuer github --claim run_id');
     const text = await readTextInput(context, file, MAX_FILE_BYTES);
