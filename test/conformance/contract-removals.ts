@@ -64,6 +64,8 @@ export const REMOVALS: readonly Removal[] = [
     changelog: 'key-change-awaits-upgrade',
   },
   { patterns: ['exports lastmile: ./client'], changelog: 'lastmile/client' },
+  { patterns: ['usage lastmile keys: usable', 'usage lastmile keys usable: *'], changelog: 'keys usable' },
+  { patterns: ['usage lastmile audit impact: --not-in='], changelog: '--not-in' },
 ];
 
 export function matches(pattern: string, item: string): boolean {
