@@ -50,6 +50,7 @@ test.each([
   ['byte-order marks', `\ufeff${pem}\n\ufeff${otherPem}`],
   ['no newline between them', pem + otherPem],
   ['comments', `# Intel\n${pem}\nsubject=CN = other\n${otherPem}\n`],
+  ['a comment in Latin-1', Buffer.from(`# Müller\n${pem}\n${otherPem}\n`, 'latin1')],
   ['UTF-16', Buffer.from(`\ufeff${pem}\n${otherPem}\n`, 'utf16le')],
 ])('reads two hardware attestation roots from a PEM file with %s', async (_name, content) => {
   put('roots', content);
