@@ -2,6 +2,7 @@
  * Parses `2026-12-24`, the inclusive range `2026-12-24..2027-01-06`, or `12-25` for every year. Days count from
  * 1970-01-01 in the proleptic Gregorian calendar. The window supplies the time zone.
  */
+
 import { parseInstant } from '../names/instant.ts';
 
 const DAY_MS = 86_400_000;

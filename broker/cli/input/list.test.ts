@@ -33,6 +33,8 @@ describe('list formats', () => {
     '[{"runId":4711,"title":"a ] \\" {"},{"title":"b","runId":4712}]',
     '{"total_count":2,"runs":[{"id":4711},{"id":4712}]}',
     '{"run_id":[4711,4712],"failed":[1]}',
+    '"4711","4712" # first, second',
+    'title, run_id\n"two\n# lines", 4711\n5" disk, 4712\n',
     'run_id\n4711\n4712\n',
     'title,run_id\n"fix: a, ""b""\nand c",4711\nit\'s # 2,4712\n',
     '#TYPE System.Object\n"Run ID","Title"\n"4711","a"\n"4712","C:\\"\n',
@@ -83,6 +85,8 @@ it.each([
   ['id,attempt\n1,2', { column: 'run' }, /no single one is `run`/],
   ['run_id,title\n1,a\n,b', {}, /runs:3 has no value in column 1/],
   ['4711\n"4712\n', {}, /runs:2 has an unbalanced quotation mark/],
+  ['```\n4711\n```\n', {}, /Markdown code fence/],
+  ['[“4711”]', {}, /curly quote/],
   ['1.1E+10\n', {}, /spreadsheet has rounded/],
   ['{"id":1}\n{"id":', {}, /cut off/],
 ])(

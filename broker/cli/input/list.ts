@@ -41,6 +41,7 @@ export function columnKey(name: string): string {
 /** Expects the output of `decodeText`. @throws CliError with exit code 2 for a malformed or ambiguous list */
 export function parseList(text: string, file: string, kind: ListKind, flags?: ListFlags): ListItem[] {
   const list = new ListParser(file, kind, flags);
+  if (/^\s*```/.test(text)) throw new CliError(EXIT.usage, `${file} has a Markdown code fence: remove it`);
   if (flags?.listFormat === 'lines') return list.lines(text);
   const uncommented = text.replaceAll(/^[ \t]*(?:#|\/\/).*/gm, '').trim();
   return /^[[{]/.test(uncommented) ? list.json(uncommented) : list.delimited(text);

@@ -1,6 +1,7 @@
 /** Retries a call with backoff until its deadline. */
 
 import { setTimeout as delay } from 'node:timers/promises';
+import { backoffMs } from '../../common/backoff.ts';
 import { duringWait, isRetryable, LastmileError, Retryable, retryAfterMs } from './errors.ts';
 
 export interface CallContext {
@@ -39,7 +40,7 @@ const RESUME_WAIT_MS = 2500;
 
 /** Exponential backoff with full jitter, so that clients that failed together do not retry together. */
 export function jitteredBackoff(n: number, random: () => number = Math.random): number {
-  return random() * Math.min(CAP_MS, BASE_MS * 2 ** n);
+  return random() * backoffMs({ firstMs: BASE_MS, longestMs: CAP_MS }, n);
 }
 
 export function cancelled(signal: AbortSignal, performed: 'no' | 'unknown'): LastmileError {
