@@ -1,6 +1,6 @@
 /** Computes the pauses between retries. */
 
-export interface Backoff {
+interface Backoff {
   readonly firstMs: number;
   readonly longestMs: number;
   /** The largest share that is taken off at random, so that callers that failed together do not retry together. */

@@ -29,7 +29,7 @@ export const ALWAYS: BrokerCode = {
       'certificate-lint certificate-names certificate-profile der issuer ml-dsa subject-key tbs-certificate x509-algorithms',
     ),
     ...under('broker/cli/', 'command-list program commands/serve input/dashed-files'),
-    ...under('broker/cli/shared/', 'caveats common-options confirmations denied-request lazy local-tasks'),
+    ...under('broker/cli/shared/', 'caveats common-options confirmations lazy local-tasks'),
     ...under('broker/cli/shared/', 'lost-output output progress root-instance secret-options unused-options'),
     ...under('broker/cli/shared/', 'table-layout terminal-size'),
     'broker/client/default-instance',
