@@ -60,10 +60,11 @@ function installCommand() {
  */
 function requireTools(others, compiler = COMPILER) {
   const missing = [compiler, ...others].filter((tool) => !isInstalled(tool));
-  if (missing.length > 0)
+  if (missing.length > 0) {
     throw new Error(
       `cannot build the PKCS#11 add-on without ${missing.join(', ')}. Run: ${installCommand()}`,
     );
+  }
   if (compilesC23(compiler)) return;
   const [version] = String(runCompiler(compiler, ['--version']).stdout).split('\n');
   throw new Error(

@@ -16,8 +16,9 @@ function launch(args) {
   const node = process.execPath;
   const sources = join(__dirname, '../../broker/main.ts');
   const program = existsSync(sources) ? sources : join(__dirname, '../../dist/broker/main.js');
-  if (NEED_ADDON.includes(args[0] ?? '') && !args.includes('--help') && !args.includes('-h'))
+  if (NEED_ADDON.includes(args[0] ?? '') && !args.includes('--help') && !args.includes('-h')) {
     require('./addon.cjs').ensureAddon();
+  }
   // An installation that skipped its scripts has not made this check.
   if (args[0] === 'upgrade') require('./npm-node.cjs').refuseNpmNode();
 

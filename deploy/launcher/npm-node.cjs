@@ -41,8 +41,9 @@ function refuseNpmNode(units = '/etc/systemd/system') {
           'and run: systemctl daemon-reload && systemctl restart lastmile',
       );
     }
-    if (commandLines.some((words) => words[0] === node && words.includes('serve')))
+    if (commandLines.some((words) => words[0] === node && words.includes('serve'))) {
       throw new Error(`${problem}. First stop the broker, or restart it on the machine's Node.`);
+    }
   }
 }
 
