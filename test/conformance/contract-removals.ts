@@ -66,6 +66,11 @@ export const REMOVALS: readonly Removal[] = [
   { patterns: ['exports lastmile: ./client'], changelog: 'lastmile/client' },
   { patterns: ['usage lastmile keys: usable', 'usage lastmile keys usable: *'], changelog: 'keys usable' },
   { patterns: ['usage lastmile audit impact: --not-in='], changelog: '--not-in' },
+  {
+    // The recording passed `--timeout` to these offline commands, which now refuse it.
+    patterns: ['run policy check*: stderr.warnings', 'run audit verify, dossier: stderr.warnings'],
+    changelog: 'warning: ignoring',
+  },
 ];
 
 export function matches(pattern: string, item: string): boolean {
