@@ -307,7 +307,7 @@ const BEFORE: Readonly<Record<string, () => Promise<void> | void>> = {
 };
 
 describe('--help examples in a development instance', () => {
-  const own = VERBS.filter(({ isGroup, path }) => !isGroup && path !== 'keys usable');
+  const own = VERBS.filter(({ isGroup }) => !isGroup);
   const done = new Set<string>();
 
   it.each(own.filter(({ path }) => ELSEWHERE[path] === undefined))(

@@ -5,11 +5,9 @@ import type { FreezeRecord as _lastmile_v1_FreezeRecord, FreezeRecord__Output as
 export interface ListFreezesResponse {
   'freezes'?: (_lastmile_v1_FreezeRecord)[];
   'enforcesCutOffs'?: (boolean);
-  'membersWithoutCutOffs'?: (string)[];
 }
 
 export interface ListFreezesResponse__Output {
   'freezes': (_lastmile_v1_FreezeRecord__Output)[];
   'enforcesCutOffs': (boolean);
-  'membersWithoutCutOffs': (string)[];
 }

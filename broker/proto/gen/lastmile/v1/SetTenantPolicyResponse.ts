@@ -9,7 +9,6 @@ export interface SetTenantPolicyResponse {
   'policyHash'?: (string);
   'warnings'?: (_lastmile_v1_PolicyFinding)[];
   'log'?: (_lastmile_v1_LogPosition | null);
-  'isStaged'?: (boolean);
   'gains'?: (_lastmile_v1_PolicyGains | null);
   'unchanged'?: (boolean);
 }
@@ -19,7 +18,6 @@ export interface SetTenantPolicyResponse__Output {
   'policyHash': (string);
   'warnings': (_lastmile_v1_PolicyFinding__Output)[];
   'log': (_lastmile_v1_LogPosition__Output | null);
-  'isStaged': (boolean);
   'gains': (_lastmile_v1_PolicyGains__Output | null);
   'unchanged': (boolean);
 }
