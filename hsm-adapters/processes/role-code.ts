@@ -234,7 +234,6 @@ export const VERIFIERS: Readonly<
     own: [
       ...VERIFIER_CODE.own,
       'broker/identity/statement/',
-      'broker/proto/hash',
       'broker/proto/key-signature',
       'broker/proto/statements',
     ],

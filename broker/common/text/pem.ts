@@ -86,9 +86,10 @@ export function pastedDer(text: string, ...labels: readonly string[]): Buffer[] 
 
 /** `cat` joins END and BEGIN if a file has no final newline. */
 function* linesOf(text: string): Generator<readonly [number, string]> {
-  for (const [i, line] of text.split(/\r\n?|\n/).entries())
-    for (const part of line.startsWith('-----END ') ? line.split(/(?<=-----)(?=-----BEGIN )/, 2) : [line])
-      yield [i + 1, part.trimEnd()];
+  for (const [i, line] of text.split(/\r\n?|\n/).entries()) {
+    const parts = line.startsWith('-----END ') ? line.split(/(?<=-----)(?=-----BEGIN )/, 2) : [line];
+    for (const part of parts) yield [i + 1, part.trimEnd()];
+  }
 }
 
 function beginProblem(line: string): string {

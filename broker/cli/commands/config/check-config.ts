@@ -114,8 +114,8 @@ async function checkFile(
       return [];
     case 'certificate': {
       const itsKey = config.places.find((place) => place.key === key.replace(/certificate$/, 'key'));
-      if (itsKey !== undefined)
-        readServerCertificate(await readPemFile(path), await readPemFile(itsKey.path));
+      if (itsKey === undefined) return [];
+      readServerCertificate(await readPemFile(path), await readPemFile(itsKey.path));
       return [];
     }
     case 'private-key': {

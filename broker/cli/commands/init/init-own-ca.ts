@@ -77,7 +77,7 @@ export async function initWithOwnCa(
   }
   missingFiles(draft.files.filter(([path]) => /(policy\.yaml|\.json)$/.test(path)));
   requireSafeFiles(planProduction({ ...given, platform: undefined }).config);
-  const passphrase = await readPassphrase(context, passphraseFile, existsSync(keyFile) ? 'current' : 'new');
+  const passphrase = await readPassphrase(context, passphraseFile, !existsSync(keyFile));
 
   const plan = planWith(await withDoctorsAdvice(context, given, isProfileGiven));
   const { texts } = plan;

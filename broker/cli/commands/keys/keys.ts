@@ -9,7 +9,7 @@ import type { KeyVersion__Output } from '../../../proto/gen/lastmile/v1/KeyVersi
 import type { Replica__Output } from '../../../proto/gen/lastmile/v1/Replica.ts';
 import { KEY_GENERATION_SECONDS } from '../../../proto/methods.ts';
 import { collect, positiveInteger } from '../../input/arguments.ts';
-import { readFileBytes, readTextFile } from '../../input/files.ts';
+import { readFileBytes, readPemArgument } from '../../input/files.ts';
 import { CONTROL, WORKLOAD } from '../../runner/connections.ts';
 import { commandsOf } from '../../runner/runner.ts';
 import { REASON } from '../../shared/common-options.ts';
@@ -320,7 +320,7 @@ async function importSource(
   }
   if (flags.dryRun === true && !narrow) throw new CliError(EXIT.usage, '--dry-run needs --narrow');
   const publicKeyPem =
-    flags.publicKey === undefined ? '' : await readTextFile(context, flags.publicKey, MAX_WRAPPED_BYTES);
+    flags.publicKey === undefined ? '' : await readPemArgument(context, flags.publicKey, MAX_WRAPPED_BYTES);
   if (wrapped === undefined) {
     rejectUnusedOptions(
       asGiven,

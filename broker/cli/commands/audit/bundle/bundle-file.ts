@@ -39,6 +39,6 @@ async function* bundleText(chunks: AsyncIterable<Uint8Array>, file: string): Asy
     if (!(cause instanceof InputFileError)) throw cause;
     throw new CliError(EXIT.usage, `cannot read the audit bundle: ${cause.message}`, { cause });
   }
-  if (start !== MAGIC)
-    throw new CliError(EXIT.usage, `\`${file}\` is not an audit bundle: it does not start with ${MAGIC}`);
+  if (start === MAGIC) return;
+  throw new CliError(EXIT.usage, `\`${file}\` is not an audit bundle: it does not start with ${MAGIC}`);
 }

@@ -44,7 +44,7 @@ test.each([
   ['no passphrase', typing('\x03')],
   ['not a terminal', typing('', false)],
 ])('rejects an unusable new passphrase for the CA key with the error: %s', async (message, context) => {
-  await expect(readPassphrase(context, undefined, 'new')).rejects.toThrow(message);
+  await expect(readPassphrase(context, undefined, true)).rejects.toThrow(message);
 });
 
 test.each(['ed25519', 'rsa:2048 -outform DER'])(

@@ -18,7 +18,7 @@ import { readPemArgument } from '../../../input/files.ts';
 import type { CliContext } from '../../../shared/context.ts';
 import { addOptions } from '../../../shared/options.ts';
 import { requirePath } from '../../../shared/secret-options.ts';
-import { encryptKey, readPassphrase } from './passphrase.ts';
+import { encryptKey, readOldPassphrase, readPassphrase } from './passphrase.ts';
 
 export interface CaFlags {
   readonly caDir?: string | undefined;
@@ -106,9 +106,7 @@ export async function openCa(
   if (createFor === undefined) requireCa(keyFile);
   const isNew = !existsSync(keyFile);
   const passphrase =
-    known ??
-    typed.get(context)?.get(keyFile) ??
-    (await readPassphrase(context, passphraseFile, isNew ? 'new' : 'current'));
+    known ?? typed.get(context)?.get(keyFile) ?? (await readPassphrase(context, passphraseFile, isNew));
   const pki = await import('../../../../server/ca/pki.ts');
   if (isNew) {
     // Some TLS libraries try only the first root with the issuer's name, and a successor shares a bundle with this CA.
@@ -176,9 +174,9 @@ export async function replacePassphrase(
 ): Promise<void> {
   const { keyFile, passphraseFile } = caFiles(context, flags);
   requireCa(keyFile);
-  const old = await readPassphrase(context, passphraseFile, 'old');
+  const old = await readOldPassphrase(context, passphraseFile);
   const ca = await openCa(context, flags, undefined, old);
-  await ca.changePassphrase(await readPassphrase(context, newFile, 'new'));
+  await ca.changePassphrase(await readPassphrase(context, newFile, true));
   const replace = `if one may have leaked, use ${commandName('ca replace')}`;
   context.warn?.(
     hasLostBytes(old)

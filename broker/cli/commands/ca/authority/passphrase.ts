@@ -12,24 +12,14 @@ const MIN_LENGTH = 12;
 /** OpenSSL cannot decrypt with a passphrase of more than 1024 bytes. */
 const MAX_BYTES = 1000;
 
-/** `old` opens the CA only to replace its passphrase. */
-type PassphraseUse = 'new' | 'current' | 'old';
-
-/**
- * Returns the first line of `file`, as OpenSSL does, or prompts. A new passphrase is typed twice. One that is not valid
- * text is refused, except as `old`: a stored key may be encrypted under U+FFFD in place of each invalid byte.
- */
+/** Returns the first line of `file`, as OpenSSL does, or prompts. A new passphrase is typed twice. */
 export async function readPassphrase(
   context: CliContext,
   file: string | undefined,
-  use: PassphraseUse,
+  isNew: boolean,
 ): Promise<string> {
-  const isNew = use === 'new';
-  const [passphrase = '', repeated = passphrase] =
-    file === undefined
-      ? await prompt(context, isNew ? ['New CA passphrase', 'Repeat it'] : ['CA passphrase'])
-      : decodeLossily(await readFileBytes(context, file, 4096), `\`${file}\``).split('\n', 1);
-  if (use !== 'old' && hasLostBytes(passphrase)) throw invalidPassphrase(file, isNew);
+  const [passphrase = '', repeated = passphrase] = await answersFrom(context, file, isNew);
+  if (hasLostBytes(passphrase)) throw invalidPassphrase(file, isNew);
   if (passphrase !== repeated)
     throw new CliError(EXIT.usage, 'the passphrases differ: run the command again');
   if (isNew && (passphrase.length < MIN_LENGTH || Buffer.byteLength(passphrase) > MAX_BYTES))
@@ -38,6 +28,22 @@ export async function readPassphrase(
       `the CA passphrase needs at least ${MIN_LENGTH} characters, and at most ${MAX_BYTES} bytes`,
     );
   return passphrase;
+}
+
+/**
+ * Like `readPassphrase`, but accepts invalid text, because a stored key may be encrypted under U+FFFD in place of each
+ * invalid byte. Use it only to replace the passphrase.
+ */
+export async function readOldPassphrase(context: CliContext, file: string | undefined): Promise<string> {
+  const [passphrase = ''] = await answersFrom(context, file, false);
+  return passphrase;
+}
+
+/** Invalid bytes become U+FFFD, in a file as at the prompt. */
+async function answersFrom(context: CliContext, file: string | undefined, isNew: boolean): Promise<string[]> {
+  const questions = isNew ? ['New CA passphrase', 'Repeat it'] : ['CA passphrase'];
+  if (file === undefined) return await prompt(context, questions);
+  return decodeLossily(await readFileBytes(context, file, 4096), `\`${file}\``).split('\n', 1);
 }
 
 function invalidPassphrase(file: string | undefined, isNew: boolean): CliError {
