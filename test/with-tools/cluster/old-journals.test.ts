@@ -112,25 +112,33 @@ it.each(RELEASES)(
       message,
     );
 
-    if (made.underWay === undefined) return;
-    // The new member cancels a rotation that the release began.
-    await lastmileIn(joiner, 'keys rotation roll-back rotating/paused --reason test --as operator');
-    expect(await payments.sign({ key: 'rotating/paused', algorithm: 'ES256', message })).toMatchObject({
-      version: 1,
-    });
-    await using admin = await operator(running);
-    await expect
-      .poll(async () => (await admin.audit('ListFindings', {})).findings)
-      .toContainEqual(expect.objectContaining({ id: made.underWay.openFinding }));
+    if (made.underWay !== undefined) {
+      // The new member cancels a rotation that the release began.
+      await lastmileIn(joiner, 'keys rotation roll-back rotating/paused --reason test --as operator');
+      expect(await payments.sign({ key: 'rotating/paused', algorithm: 'ES256', message })).toMatchObject({
+        version: 1,
+      });
+      await using admin = await operator(running);
+      await expect
+        .poll(async () => (await admin.audit('ListFindings', {})).findings)
+        .toContainEqual(expect.objectContaining({ id: made.underWay.openFinding }));
+    }
 
-    if (made.job === undefined) return;
-    // The release counted one of three guesses.
-    await using job = await connectJob(joiner);
-    const guess = { ...ESCROW, record: Buffer.from(made.job.escrow, 'base64'), passcode: 'wrong' };
-    expect(await refusal(job.recover(guess))).toMatchObject({
-      reason: 'CIPHERTEXT_REJECTED',
-      metadata: { attempts_left: '1' },
-    });
+    if (made.job !== undefined) {
+      // The release counted one of three guesses.
+      await using job = await connectJob(joiner);
+      const guess = { ...ESCROW, record: Buffer.from(made.job.escrow, 'base64'), passcode: 'wrong' };
+      expect(await refusal(job.recover(guess))).toMatchObject({
+        reason: 'CIPHERTEXT_REJECTED',
+        metadata: { attempts_left: '1' },
+      });
+    }
+
+    // This needs the switch-over, which a member appends to a journal that lacks it.
+    const publicKey = await ensureMemberKey(join(joiner.parent, 'later.key'));
+    const add = `cluster add --origin example.org/lastmile/later --public-key=${publicKey} --reason growth --as operator`;
+    const { out, err } = await lastmile(joiner, add.split(' '));
+    expect(out, err).toMatch(/^added_at: \d+$/m);
   },
 );
 
