@@ -4,7 +4,7 @@ import { z } from 'zod';
 
 const count = z.int().nonnegative();
 
-/** `root` covers the `treeSize` published entries, and `durableRoot`, which 0.5.0 lacks, all `size` durable ones. */
+/** `root` covers the `treeSize` published entries, and `durableRoot` all `size` durable ones. A stored report may lack the latter. */
 export const LOG_REPORT = z.object({
   size: count,
   treeSize: count,

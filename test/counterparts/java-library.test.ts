@@ -112,7 +112,7 @@ counterpart('the Java library', [MAVEN, JAVAC], () => {
     expect(await program('OwnGrpc', 'beside')).toBe(`${ORDERS_OUTPUT}UNIMPLEMENTED\n`);
   }, 600_000);
 
-  test('a project for 0.5.0 inherits gRPC for the stubs, and its default Shade jar runs the client', async () => {
+  test('a project without the exclusion inherits gRPC for the stubs, and its default Shade jar runs the client', async () => {
     const stubs = fixture('OwnGrpc').replace('io.grpc.netty.', 'io.grpc.netty.shaded.io.grpc.netty.');
     await build('inheriting', [WITHOUT_EXCLUSION], [ORDERS, stubs], DEFAULT_SHADE);
     expect(await program('OwnGrpc', 'inheriting')).toBe(`${ORDERS_OUTPUT}UNIMPLEMENTED\n`);

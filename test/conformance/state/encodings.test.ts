@@ -1,6 +1,6 @@
 /**
- * Pins the bytes of the state that is encoded in another field, in the tables and in the journal. Release 0.8.0 writes
- * these bytes and executes these calls, so never update an expectation.
+ * Pins the bytes of the state that is encoded in another field, in the tables and in the journal. Stored journals
+ * contain these bytes and calls, so never update an expectation.
  */
 
 import { afterEach, beforeEach, expect, it, vi } from 'vitest';

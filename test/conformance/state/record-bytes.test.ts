@@ -1,5 +1,5 @@
 /**
- * Pins what the records in the bearer table store, replicate and log. Members of release 0.8.0 execute these calls and
+ * Pins what the records in the bearer table store, replicate and log. Members of the previous release execute these calls and
  * read these rows, so never update the expected text.
  */
 
