@@ -9,7 +9,8 @@ import type { KeyVersion__Output } from '../../../proto/gen/lastmile/v1/KeyVersi
 import type { Replica__Output } from '../../../proto/gen/lastmile/v1/Replica.ts';
 import { KEY_GENERATION_SECONDS } from '../../../proto/methods.ts';
 import { collect, positiveInteger } from '../../input/arguments.ts';
-import { readFileBytes, readPemArgument } from '../../input/files.ts';
+import { readBinaryFile } from '../../input/binary-input.ts';
+import { readPemArgument } from '../../input/files.ts';
 import { CONTROL, WORKLOAD } from '../../runner/connections.ts';
 import { commandsOf } from '../../runner/runner.ts';
 import { REASON } from '../../shared/common-options.ts';
@@ -50,7 +51,7 @@ const IMPORT_OPTIONS = {
   '--token <name>': { help: 'token that holds or will unwrap the key', required: true },
   '--cka-id <hex>': 'select an existing object by CKA_ID',
   '--label <label>': 'select an existing object by CKA_LABEL',
-  '--wrapped <file>': 'file that contains the wrapped key',
+  '--wrapped <file>': 'file that contains the wrapped key (binary, hex or base64)',
   '--unwrapping-key <hex>': 'CKA_ID of the unwrapping key',
   '--mechanism <name>': {
     help: 'key wrapping mechanism',
@@ -336,7 +337,7 @@ async function importSource(
   if (unwrappingKey === undefined || mechanism === undefined) {
     throw new CliError(EXIT.usage, '--wrapped needs --unwrapping-key and --mechanism');
   }
-  const blob = await readFileBytes(context, wrapped, MAX_WRAPPED_BYTES);
+  const blob = await readBinaryFile(context, wrapped, 'wrapped key', MAX_WRAPPED_BYTES);
   return { wrapped: { blob, unwrappingKey, mechanism, publicKeyPem } };
 }
 
