@@ -129,7 +129,7 @@ install_gcc() {
 
 # Installs with these arguments. The command must name the clone's commit and pass its demonstration.
 install_and_demonstrate() {
-  in_project "npm install $1 && $2 version | grep $(git rev-parse HEAD) && $2 demo --once"
+  in_project "npm install $1 && $2 version | grep $(git -C "$root/root/lastmile" rev-parse HEAD) && $2 demo --once"
 }
 # Debian's packages are already installed. The ordinary user installs npm's packages from the cache.
 demonstrate_to_user() {
