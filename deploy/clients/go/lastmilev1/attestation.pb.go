@@ -773,7 +773,7 @@ type RenewCertificateRequest struct {
 	// `trust_bundle`, repeat the request with the same key and the new list.
 	TrustedRoots []string `protobuf:"bytes,5,rep,name=trusted_roots,json=trustedRoots,proto3" json:"trusted_roots,omitempty"`
 	// Optional. Set it if the client would discard a certificate that is not valid at `client_time_ms`. The broker then
-	// refuses with REQUEST_INVALID instead, and the current certificate is not superseded. Brokers before 0.7.0 ignore it.
+	// refuses with REQUEST_INVALID instead, and the current certificate is not superseded.
 	RequireValidAtClientTime bool `protobuf:"varint,6,opt,name=require_valid_at_client_time,json=requireValidAtClientTime,proto3" json:"require_valid_at_client_time,omitempty"`
 	unknownFields            protoimpl.UnknownFields
 	sizeCache                protoimpl.SizeCache

@@ -77,7 +77,7 @@ type SignRequest struct {
 	// Pins a key version. 0 selects the active version.
 	Version uint32 `protobuf:"varint,2,opt,name=version,proto3" json:"version,omitempty"`
 	// JOSE name: ES256, ES384, ES512, ES256K, Ed25519 (or EdDSA), RS256/384/512, PS256/384/512, ML-DSA-44/65/87.
-	// Optional if the key has only one algorithm. Brokers before 0.5.0 require it.
+	// Optional if the key has only one algorithm.
 	Algorithm string `protobuf:"bytes,3,opt,name=algorithm,proto3" json:"algorithm,omitempty"`
 	// Types that are valid to be assigned to Content:
 	//
@@ -572,7 +572,7 @@ type VerifyRequest struct {
 	Key   string                 `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`
 	// 0 tries the active version, and then older ones that the caller may use, newest first: eight at most.
 	Version uint32 `protobuf:"varint,2,opt,name=version,proto3" json:"version,omitempty"`
-	// Optional if the key version has only one algorithm. Brokers before 0.5.0 require it.
+	// Optional if the key version has only one algorithm.
 	Algorithm string `protobuf:"bytes,3,opt,name=algorithm,proto3" json:"algorithm,omitempty"`
 	// Types that are valid to be assigned to Content:
 	//
@@ -903,8 +903,7 @@ type EncryptResponse struct {
 	Ciphertext []byte                 `protobuf:"bytes,1,opt,name=ciphertext,proto3" json:"ciphertext,omitempty"`
 	Version    uint32                 `protobuf:"varint,2,opt,name=version,proto3" json:"version,omitempty"`
 	Log        *LogPosition           `protobuf:"bytes,3,opt,name=log,proto3" json:"log,omitempty"`
-	// True if the request had an `encryption_context`. An older broker ignores the context and leaves this false: discard
-	// its result.
+	// True if the request had an `encryption_context`. If you sent one and this is false, discard the result.
 	EncryptionContextBound bool `protobuf:"varint,6,opt,name=encryption_context_bound,json=encryptionContextBound,proto3" json:"encryption_context_bound,omitempty"`
 	unknownFields          protoimpl.UnknownFields
 	sizeCache              protoimpl.SizeCache
@@ -1239,7 +1238,7 @@ type ReEncryptRequest struct {
 	// without a context, as well as `re-encrypt` with it. A ciphertext that has a context is rejected.
 	AddEncryptionContext bool `protobuf:"varint,8,opt,name=add_encryption_context,json=addEncryptionContext,proto3" json:"add_encryption_context,omitempty"`
 	// Set if the caller has replaced `ciphertext`, such as a wrapped data key, by other means. The broker checks that it
-	// decrypts, stops counting it as outstanding, and returns no ciphertext. Brokers before 0.5.0 ignore this field.
+	// decrypts, stops counting it as outstanding, and returns no ciphertext.
 	Discard bool `protobuf:"varint,9,opt,name=discard,proto3" json:"discard,omitempty"`
 	// As in SignRequest. With `associated_data`, as in EncryptRequest.
 	RequestId []byte `protobuf:"bytes,14,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
@@ -1773,7 +1772,7 @@ type GenerateDataKeyRequest struct {
 	// Says that the data key will protect several values. The audit log records that, and `keys outstanding` then no longer
 	// takes one rewrapped copy for all of them. Check `shared` in the response.
 	Shared bool `protobuf:"varint,7,opt,name=shared,proto3" json:"shared,omitempty"`
-	// Ignored: each retry gets a new value and is charged. Send none, because brokers before 0.5.0 repeat the value.
+	// Ignored: each retry gets a new value and is charged.
 	RequestId []byte `protobuf:"bytes,14,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
 	// Waits for approval until the deadline instead of failing with APPROVAL_REQUIRED. A retry resumes the wait.
 	WaitForApproval bool `protobuf:"varint,15,opt,name=wait_for_approval,json=waitForApproval,proto3" json:"wait_for_approval,omitempty"`
@@ -1897,7 +1896,7 @@ type GenerateDataKeyResponse struct {
 	SealedPlaintext string `protobuf:"bytes,5,opt,name=sealed_plaintext,json=sealedPlaintext,proto3" json:"sealed_plaintext,omitempty"`
 	// As in EncryptResponse.
 	EncryptionContextBound bool `protobuf:"varint,6,opt,name=encryption_context_bound,json=encryptionContextBound,proto3" json:"encryption_context_bound,omitempty"`
-	// True if the audit log records the data key as shared. An older broker leaves this false: use its key only once.
+	// True if the audit log records the data key as shared. If it is false, use the key only once.
 	Shared        bool `protobuf:"varint,7,opt,name=shared,proto3" json:"shared,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1986,7 +1985,7 @@ type GenerateRandomRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// 1 to 1024 bytes.
 	Length uint32 `protobuf:"varint,1,opt,name=length,proto3" json:"length,omitempty"`
-	// Ignored: each retry gets a new value and is charged. Send none, because brokers before 0.5.0 repeat the value.
+	// Ignored: each retry gets a new value and is charged.
 	RequestId     []byte `protobuf:"bytes,14,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2222,7 +2221,7 @@ type GetPublicKeyResponse struct {
 	// As in WatchedKey.
 	MayConfirm bool `protobuf:"varint,11,opt,name=may_confirm,json=mayConfirm,proto3" json:"may_confirm,omitempty"`
 	// With `with_previous`: a JWK Set (RFC 7517, section 5) of every version that a verifier should accept, including the
-	// next one. It omits keys that are compromised under any name. A broker older than 0.6.0 leaves this field empty.
+	// next one. It omits keys that are compromised under any name.
 	KeySet        string `protobuf:"bytes,12,opt,name=key_set,json=keySet,proto3" json:"key_set,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2344,8 +2343,8 @@ func (x *GetPublicKeyResponse) GetKeySet() string {
 
 type ListKeysRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// At most 100 key names. Defaults to all keys that the caller may use. Older brokers ignore this field, so find each
-	// key in the response by its name.
+	// At most 100 key names. Defaults to all keys that the caller may use. Find each key in the response by its
+	// name.
 	Keys          []string `protobuf:"bytes,1,rep,name=keys,proto3" json:"keys,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -3560,8 +3559,7 @@ type GetReceiptResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The index, inclusion proof and checkpoint, in the format c2sp.org/tlog-proof@v1.
 	Receipt string `protobuf:"bytes,1,opt,name=receipt,proto3" json:"receipt,omitempty"`
-	// The entry's exact bytes; the leaf hash is SHA-256(0x00 || entry). Brokers before 0.6.0 leave it empty if the
-	// entry has a failed attempt. Verify the receipt against `leaf_hash` then.
+	// The entry's exact bytes; the leaf hash is SHA-256(0x00 || entry).
 	Entry    []byte `protobuf:"bytes,2,opt,name=entry,proto3" json:"entry,omitempty"`
 	LeafHash []byte `protobuf:"bytes,3,opt,name=leaf_hash,json=leafHash,proto3" json:"leaf_hash,omitempty"`
 	// With `with_approval`: the entries of the approval request and of the votes that were counted.
@@ -3870,7 +3868,7 @@ type SignJwtRequest struct {
 	// 300 seconds behind it. The rule must set `jwt.finishedPayload`.
 	Payload []byte `protobuf:"bytes,8,opt,name=payload,proto3" json:"payload,omitempty"`
 	// Sets `kid` to the base64url SHA-256 of the key's SubjectPublicKeyInfo, as Kubernetes does, instead of its RFC 7638
-	// thumbprint. A 0.2.0 broker ignores this field.
+	// thumbprint.
 	SpkiKid bool `protobuf:"varint,12,opt,name=spki_kid,json=spkiKid,proto3" json:"spki_kid,omitempty"`
 	// A DER certificate of the signing key, at most 16 KiB. Adds its thumbprints to the header as `x5t` and `x5t#S256`.
 	Certificate []byte `protobuf:"bytes,9,opt,name=certificate,proto3" json:"certificate,omitempty"`
