@@ -14,9 +14,7 @@ test.each(RUNBOOKS)('the runbook %s is listed in the runbook index', (name) => {
 });
 
 test('every runbook that a message names exists', () => {
-  const named = productFiles(ROOT).flatMap(
-    (path) => read(path).match(/docs\/runbooks\/[\w-]+\.md/g) ?? [],
-  );
+  const named = productFiles(ROOT).flatMap((path) => read(path).match(/docs\/runbooks\/[\w-]+\.md/g) ?? []);
   expect(named.length).toBeGreaterThan(3);
   expect(named.filter((path) => !existsSync(`${ROOT}${path}`))).toEqual([]);
 });

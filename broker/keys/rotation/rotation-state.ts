@@ -28,11 +28,6 @@ function resumeCommands({ key, plan }: Pick<RotationRow, 'key' | 'plan'>): strin
   return `${lastmile`keys rotation resume ${key} --reason '…'`}${ofPlan}`;
 }
 
-/** Every warning that a paused rotation causes must say how to resume it, because a restore pauses it unasked. */
-export function pausedHint(rotation: Pick<RotationRow, 'key' | 'plan'>): string {
-  return `it is paused until you run ${resumeCommands(rotation)}`;
-}
-
 export function blockedRotation(key: string, blocker: Blocker): BlockedTask {
   if (blocker.id !== 'key-change-frozen') return { subject: key, blocker };
   const elsewhere = {
