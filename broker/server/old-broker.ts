@@ -15,7 +15,7 @@ import type { Peer } from './upgrade/link.ts';
 import { reportUpgradeStep, type Upgrade } from './upgrade/messages.ts';
 import { findRegressions } from './upgrade/regressions.ts';
 import { serveRelayedCalls } from './upgrade/relay.ts';
-import { OFFERED_CAPABILITIES } from './upgrade/rollback.ts';
+import { offeredFeatures } from './upgrade/rollback.ts';
 import type { Core } from './wiring/core.ts';
 
 /** The upgrade aborts if the new broker makes no call, such as a login or self-test, for this long. */
@@ -72,7 +72,7 @@ export async function handOver(
       authentication: authenticationSettings(core.config),
       issuerKeys: core.issuers.held,
       indexFormat: INDEX_FORMAT,
-      ...OFFERED_CAPABILITIES,
+      features: offeredFeatures(),
     });
     reportUpgradeStep('offered', log);
     await untilHolding(peer, core, checkPins);

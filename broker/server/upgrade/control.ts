@@ -14,7 +14,7 @@ import { exactly, type ResponseOf } from '../../proto/message-types.ts';
 import type { RollbackRule, StoredData } from '../../state/capabilities/row.ts';
 import { revealedSocketAlarms } from '../status/unit-sandbox.ts';
 import { installedNodeAlarms } from './installed-node.ts';
-import type { Upgrade } from './messages.ts';
+import type { Offer, Upgrade } from './messages.ts';
 import { checkProgram, holdProgram } from './program.ts';
 import { RollbackTarget } from './rollback.ts';
 import { programOutsideWindow } from './window.ts';
@@ -86,7 +86,7 @@ export class UpgradeControl implements BrokerControl {
   }
 
   /** `noWayBack` is the reason why a rollback is impossible, or empty. */
-  markAsNewBroker(upgrade: Upgrade, noWayBack: string): void {
+  markAsNewBroker(upgrade: Upgrade & Pick<Offer, 'features'>, noWayBack: string): void {
     this.#last = { upgrade, state: 'running', problem: '' };
     this.#previous = noWayBack === '' ? upgrade.previous : '';
     this.#noWayBack = noWayBack;

@@ -33,7 +33,6 @@ export interface Upgrade {
   readonly previous: string;
 }
 
-/** It also carries `OFFERED_CAPABILITIES`, which only `RollbackTarget` reads. */
 export interface Offer extends Upgrade {
   /** The old broker's version. The previous release sends none, so its runtime manifest is read instead. */
   readonly version?: string;
@@ -48,6 +47,8 @@ export interface Offer extends Upgrade {
   readonly authentication: AuthenticationSettings;
   readonly issuerKeys: IssuerReloader['held'];
   readonly indexFormat: number;
+  /** The names of the old broker's capabilities, which decide whether a rollback is possible. */
+  readonly features: readonly string[];
 }
 
 export interface TokenReport {

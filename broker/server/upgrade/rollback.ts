@@ -3,11 +3,12 @@
 import { statePath } from '../../common/state-files/names.ts';
 import type { RollbackRule, StoredData } from '../../state/capabilities/row.ts';
 import {
-  CAPABILITIES,
+  announcedNames,
   CAPABILITY_NAMES,
   type Capability,
   isAnnounced,
   isInPolicy,
+  rowOf,
 } from '../../state/capabilities/table.ts';
 import { STATE_SCHEMA } from '../../state/sqlite/database.ts';
 import { checkLogFormat } from './log-format.ts';
@@ -15,27 +16,23 @@ import type { Offer } from './messages.ts';
 
 type Offered = Pick<Offer, 'stateSchema' | 'stateDirectory' | 'logDirectory'>;
 
-/** Releases up to 0.5.0 read the flags instead of the list. A new capability needs none. */
-export const OFFERED_CAPABILITIES: object = {
-  features: CAPABILITY_NAMES,
-  readsCompressed: true,
-  readsSeats: true,
-  readsSwitchedOver: true,
-  enforcesCutOffs: true,
-};
+/** Tells the next broker what a rollback to this build may leave behind. */
+export function offeredFeatures(): Offer['features'] {
+  return announcedNames();
+}
 
 /** The build that this one replaced. */
 export class RollbackTarget {
   readonly #lacking: readonly Capability[];
 
-  constructor(offer: object) {
-    this.#lacking = CAPABILITY_NAMES.filter((name) => !isAnnounced(name, 'offer', { ...offer }));
+  constructor({ features }: Pick<Offer, 'features'>) {
+    this.#lacking = CAPABILITY_NAMES.filter((name) => !isAnnounced(name, features));
   }
 
   /** Describes the uses of capabilities that the build lacks, and that have this effect on a rollback. */
   async problems(effect: RollbackRule['effect'], data: StoredData): Promise<string[]> {
     const rules = this.#lacking
-      .map((name) => CAPABILITIES[name].rollback)
+      .map((name) => rowOf(name).rollback)
       .filter((rule) => rule !== 'stores nothing')
       .filter((rule) => rule.effect === effect);
     const uses = await Promise.all(rules.map((rule) => rule.uses(data)));

@@ -7,7 +7,14 @@ import type { Cluster, Peer } from '../cluster/cluster.ts';
 import type { Obstacle } from '../cluster/obstacle.ts';
 import { publicCauseOf } from '../cluster/obstacle-failures.ts';
 import type { CapabilityRow } from './row.ts';
-import { CAPABILITIES, CAPABILITY_NAMES, type Capability, isAnnounced, isInPolicy } from './table.ts';
+import {
+  announcedNames,
+  CAPABILITY_NAMES,
+  type Capability,
+  isAnnounced,
+  isInPolicy,
+  rowOf,
+} from './table.ts';
 
 /** A peer that reports no status is still starting, and may not have announced its capabilities yet. */
 const IS_AMONG: Readonly<Record<CapabilityRow['neededBy'], (peer: Peer) => boolean>> = {
@@ -19,9 +26,7 @@ const IS_AMONG: Readonly<Record<CapabilityRow['neededBy'], (peer: Peer) => boole
 
 /** Call it before the broker reports its status. The announcement lasts until the cluster closes. */
 export function announceCapabilities(cluster: Pick<Cluster, 'report'>): void {
-  cluster.report('features', () => CAPABILITY_NAMES);
-  // Releases up to 0.5.0 read this instead of the list.
-  cluster.report('approval-format', () => 2);
+  cluster.report('features', announcedNames);
 }
 
 /** Returns the origins of the peers that need the capability, and whose last heartbeat did not announce it. */
@@ -30,8 +35,8 @@ export function membersWithout(
   name: Capability,
 ): readonly string[] {
   return (cluster?.peers() ?? [])
-    .filter(IS_AMONG[CAPABILITIES[name].neededBy])
-    .filter(({ reports }) => !isAnnounced(name, 'heartbeat', reports))
+    .filter(IS_AMONG[rowOf(name).neededBy])
+    .filter(({ reports }) => !isAnnounced(name, reports['features']))
     .map(({ origin }) => origin);
 }
 
@@ -46,7 +51,7 @@ export function requireCapability(
   if (cluster.obstacle !== undefined) throw supportUnknown(name, cluster.obstacle);
   throw new Failure(
     'CONFLICT',
-    CAPABILITIES[name].neededBy === 'running members'
+    rowOf(name).neededBy === 'running members'
       ? `broker ${lacking[0]} runs a version of Lastmile that does not support \`${name}\`: upgrade all brokers first`
       : `not every member has announced support for \`${name}\`: upgrade and start ${lacking.join(', ')}, or remove a lost member with ${commandName('cluster remove')}`,
     { because: 'member-outdated' },
@@ -54,7 +59,7 @@ export function requireCapability(
 }
 
 /** An outage or a failover can hide the heartbeats in which members announce their capabilities. */
-export function supportUnknown(name: Capability, obstacle: Obstacle): Failure {
+function supportUnknown(name: Capability, obstacle: Obstacle): Failure {
   return new Failure(
     'CONFLICT',
     `this broker cannot confirm that every member supports \`${name}\` while the cluster state is unavailable`,
@@ -65,9 +70,4 @@ export function supportUnknown(name: Capability, obstacle: Obstacle): Failure {
 /** Returns the capabilities that `next` needs and `active` does not. */
 export function introducedTerms(active: LoadedPolicy, next: LoadedPolicy): Capability[] {
   return CAPABILITY_NAMES.filter((name) => isInPolicy(name, next) && !isInPolicy(name, active));
-}
-
-/** Completes the advice "remove the member …". */
-export function howToRemove({ isSwitchedOver }: { readonly isSwitchedOver: boolean }): string {
-  return isSwitchedOver ? `with ${commandName('cluster remove')}` : 'from cluster.members';
 }

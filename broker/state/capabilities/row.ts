@@ -5,12 +5,6 @@ import type { Freezes } from '../freezes.ts';
 import type { StateStore } from '../sqlite/database.ts';
 import type { KeyVersionRow, StateTime } from '../tables/key-rows.ts';
 
-/** The reports of a heartbeat, or an upgrade's offer. Any release may have written it. */
-export type Announcement = Readonly<Record<string, unknown>>;
-
-/** A build lists its capabilities by name. A function also recognises a release that has one without listing it. */
-type Announced = 'listed' | ((announcement: Announcement) => boolean);
-
 interface StoredVersion
   extends Pick<KeyVersionRow, 'name' | 'version' | 'purpose' | 'state' | keyof StateTime> {
   readonly algorithms: readonly string[];
@@ -37,8 +31,6 @@ export interface RollbackRule {
 }
 
 export interface CapabilityRow {
-  readonly heartbeat: Announced;
-  readonly offer: Announced;
   /** Only `every member` includes one that has not finished starting, and whose release is thus unknown. */
   readonly neededBy: 'every member' | 'members that have run' | 'running members' | 'no member';
   /** True if a build without the capability cannot load the policy. That also blocks a rollback. */

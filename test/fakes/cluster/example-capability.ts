@@ -5,8 +5,6 @@ import { CAPABILITIES, CAPABILITY_NAMES } from '../../../broker/state/capabiliti
 /** The row applies in this thread until the result is disposed. By default every member needs it, and nothing uses it. */
 export function addCapability(name: string, fields: object = {}): Disposable {
   const row = {
-    heartbeat: 'listed',
-    offer: 'listed',
     neededBy: 'every member',
     inPolicy: 'never',
     rollback: 'stores nothing',
