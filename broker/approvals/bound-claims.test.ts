@@ -11,7 +11,6 @@ import {
 } from '../../test/fakes/approvals/approval-fixture.ts';
 import { createPageApprovals } from '../api/approver-pages/server/page-approvals.ts';
 import { contentForApprovers } from '../keyuse/content-for-approvers.ts';
-import { ApprovalRows } from '../state/tables/approval-rows.ts';
 import { renderApprovalRequest } from './request/approval-request.ts';
 import { claimSetsOf } from './request/verified-claims.ts';
 
@@ -139,14 +138,6 @@ describe('approvals bound to token claims with `bind`', () => {
   it('shows an issuer-qualified bound claim such as github:sha only once in the rendered request', async () => {
     const view = await fixture.seen(await fixture.ask(run({ bind: ['github:sha'] }, token())));
     expect(renderApprovalRequest(view.act, view).match(/\S*sha = abc/g)).toEqual(['github:sha = abc']);
-  });
-
-  it('the check before a software downgrade detects stored approval requests that are restricted to specific JWT claim values', async () => {
-    const rows = new ApprovalRows(fixture.db);
-    await fixture.ask(run(GRANT, token()));
-    expect(rows.hasBoundOrManifest()).toBe(false);
-    await fixture.ask(run({ bind: ['sha'] }, token()));
-    expect(rows.hasBoundOrManifest()).toBe(true);
   });
 
   it('binds the approval to the claim of the issuer named in ISSUER:CLAIM if the requester presents JWTs from two issuers', async () => {

@@ -12,7 +12,6 @@ import {
 import { canonicalize } from '../audit/entry/canonical.ts';
 import { warningsOf } from '../common/alarms/alarm.ts';
 import { quorumAlarms } from '../server/status/quorums.ts';
-import { ApprovalRows } from '../state/tables/approval-rows.ts';
 import { verifyApprovalUse } from './audit/logged-use.ts';
 import { asApprovalRequest } from './request/approval-request.ts';
 
@@ -74,13 +73,10 @@ describe('`any`', () => {
   });
 });
 
-it('a document has `any` and the wait only if its quorum does, and the state knows of them', async () => {
-  const rows = new ApprovalRows(fixture.db);
+it('a document has `any` and the wait only if its quorum does', async () => {
   expect(await fixture.document(await fixture.ask())).not.toMatch(/"any"|"waitSeconds"/);
-  expect([rows.hasMember('any'), rows.hasMember('waitSeconds')]).toEqual([false, false]);
   const { act } = await fixture.seen(await fixture.ask(BOTH));
   expect(act).toMatchObject({ any: [CISO, ENGINEERS], waitSeconds: 300 });
-  expect([rows.hasMember('any'), rows.hasMember('waitSeconds')]).toEqual([true, true]);
   for (const change of [
     { any: [] },
     { any: [[]] },

@@ -9,7 +9,6 @@ import {
 import { canonicalize } from '../audit/entry/canonical.ts';
 import { warningsOf } from '../common/alarms/alarm.ts';
 import { quorumAlarms } from '../server/status/quorums.ts';
-import { ApprovalRows } from '../state/tables/approval-rows.ts';
 import { verifyApprovalUse } from './audit/logged-use.ts';
 import { asApprovalRequest } from './request/approval-request.ts';
 import { stillOpenFailure } from './request/still-open.ts';
@@ -54,14 +53,6 @@ it('two votes of one group leave the seat of the other open, also after a restar
   });
   await fixture.approve(metadata.approval, CAROL);
   expect((await fixture.service.take(ASKED)).record).toMatchObject({ votes: [1, 3], seats: [1, 0] });
-});
-
-it('the state knows whether it has a request that an older build cannot read', async () => {
-  const rows = new ApprovalRows(fixture.db);
-  await fixture.ask(approvalRequirement());
-  expect(rows.hasSeats()).toBe(false);
-  await fixture.ask(ASKED);
-  expect(rows.hasSeats()).toBe(true);
 });
 
 it('a member of both groups fills one seat, and leaves it open which', async () => {

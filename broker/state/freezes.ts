@@ -141,11 +141,6 @@ export class Freezes {
     return own === undefined ? NO_CUT_OFFS : [...own.values()];
   }
 
-  /** Returns the workloads that have a cut-off. */
-  cutOffWorkloads(): string[] {
-    return [...this.#cutOffs].filter(([, own]) => own.size > 0).map(([workload]) => workload);
-  }
-
   /** False once an operator has repeated the freeze. */
   isFrozenByDetector(workload: string): boolean {
     const row = this.get('workload', workload);

@@ -65,7 +65,7 @@ import { unreachableReasons } from '../status/reachability.ts';
 import { RefusedHandshakes } from '../status/refused-handshakes.ts';
 import { RefusedWorkloads } from '../status/refused-workloads/refused-workloads.ts';
 import { notServingReasons } from '../status/serving.ts';
-import { claimLogFormat, isLogCompressed } from '../upgrade/log-format.ts';
+import { claimLogFormat } from '../upgrade/log-format.ts';
 import { adoptionParts } from './adoption.ts';
 import { addressCheck } from './anomalies.ts';
 import { approvalService } from './approvals.ts';
@@ -378,7 +378,6 @@ async function openServices(storage: Storage) {
         const bytes = await policy.read(policy.current.hash);
         return bytes && (await readPolicy({ bytes, options: { isInForce: true }, before: undefined })).loaded;
       },
-      isLogCompressed: () => isLogCompressed(config.audit.directory),
       hasSetting: (...path) => hasSetting(configuration.current, path),
     };
   }

@@ -14,11 +14,10 @@ interface StoredVersion
 /** What a rollback would leave to the previous build. */
 export interface StoredData {
   readonly store: StateStore;
-  readonly freezes: Pick<Freezes, 'cutOffWorkloads' | 'list'>;
+  readonly freezes: Pick<Freezes, 'list'>;
   readonly catalog: { all(): readonly StoredVersion[]; readonly logKey?: string | undefined };
   /** Parses the policy, which can take seconds. Undefined if its text is missing. */
   activePolicy(): Promise<LoadedPolicy | undefined>;
-  isLogCompressed(): Promise<boolean>;
   /** True if the active lastmile.yaml has the key at this path. */
   hasSetting(...path: readonly string[]): boolean;
 }

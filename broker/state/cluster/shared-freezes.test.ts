@@ -126,7 +126,7 @@ test('a cut-off replicates after an outage, and can be lifted from another broke
   await inTouch(a);
   await b.freezes.lift(stored);
   await a.cluster.catchUp();
-  expect([a, b].map(({ freezes }) => freezes.cutOffWorkloads())).toEqual([[], []]);
+  expect([a, b].map(({ freezes }) => freezes.cutOffsOf(cutOff.workload))).toEqual([[], []]);
 });
 
 test("a credential's key replicates, outlasts other freezes, and ends with the fingerprint", async () => {

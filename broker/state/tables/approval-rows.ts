@@ -155,23 +155,6 @@ export class ApprovalRows {
     return this.#rows('opened_at >= ? ORDER BY opened_at', at);
   }
 
-  /** True if any request, open or closed, has bound claims or a checksum list. */
-  hasBoundOrManifest(): boolean {
-    return (
-      this.#rows(`act ->> '$.bound' IS NOT NULL OR act ->> '$.content.kind' = 'manifest' LIMIT 1`).length > 0
-    );
-  }
-
-  /** True if any request, open or closed, is for a quorum with `all`. */
-  hasSeats(): boolean {
-    return this.#rows(`act ->> '$.all' IS NOT NULL LIMIT 1`).length > 0;
-  }
-
-  /** True if the document of any request, open or closed, has this member. */
-  hasMember(name: 'any' | 'waitSeconds'): boolean {
-    return this.#rows('act ->> ? IS NOT NULL LIMIT 1', `$.${name}`).length > 0;
-  }
-
   #rows(where: string, ...values: (string | number)[]): readonly ApprovalRow[] {
     const rows = this.#store
       .sql(`SELECT ${COLUMNS} FROM approval WHERE ${where}`)
