@@ -71,6 +71,11 @@ export const REMOVALS: readonly Removal[] = [
     patterns: ['run policy check*: stderr.warnings', 'run audit verify, dossier: stderr.warnings'],
     changelog: 'warning: ignoring',
   },
+  { patterns: ['lastmile.v1.SetTenantPolicyResponse.is_staged *'], changelog: 'isStaged' },
+  {
+    patterns: ['lastmile.v1.ListFreezesResponse.members_without_cut_offs *'],
+    changelog: 'members_without_cut_offs',
+  },
 ];
 
 export function matches(pattern: string, item: string): boolean {

@@ -26,9 +26,16 @@ function commandsIn(markdown: string): readonly string[] {
 
 const TOP: ReadonlySet<string> = new Set(VERBS.map(({ path }) => path.split(' ')[0]!));
 
+/** A row of the changelog's table of removed names starts with what is gone. */
+const GONE_TABLE = /^ *\| Gone \|.*\n(?: *\|.*\n)+/gm;
+const FIRST_CELL = /^ *\|[^|]*/gm;
+
 /** Returns the commands in inline code that start with `lastmile` or contain an option. */
 function namedIn(markdown: string): readonly string[] {
-  return [...markdown.replace(CODE_BLOCK, '').matchAll(/`([^`]+)`/g)]
+  const prose = markdown
+    .replace(CODE_BLOCK, '')
+    .replace(GONE_TABLE, (table) => table.replace(FIRST_CELL, ''));
+  return [...prose.matchAll(/`([^`]+)`/g)]
     .map((match) => match[1]!.replaceAll(/\s+/g, ' '))
     .filter((span) => TOP.has(span.replace(/^lastmile /, '').split(' ')[0]!))
     .filter((span) => span.startsWith('lastmile ') || span.includes(' --'))
