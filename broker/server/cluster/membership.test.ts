@@ -1,9 +1,12 @@
 import { mkdtempSync, rmSync, statSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { afterAll, expect, test } from 'vitest';
+import { afterAll, expect, onTestFinished, test } from 'vitest';
+import { AuditLogFixture } from '../../../test/fakes/audit/audit-log-fixture.ts';
+import { MemoryDatabase } from '../../../test/fakes/cluster/memory-journal.ts';
+import { oldReplica } from '../../../test/fakes/cluster/old-journal.ts';
 import { ensureMemberKey } from './member-key.ts';
-import { requireOwnKey } from './membership.ts';
+import { openMembership, requireOwnKey } from './membership.ts';
 
 const directory = mkdtempSync(join(tmpdir(), 'lastmile-member-'));
 afterAll(() => rmSync(directory, { recursive: true }));
@@ -26,4 +29,26 @@ test("rejects a broker's private key if it does not match that broker's public k
   ];
   expect((await requireOwnKey({ key, members }, 'a')).type).toBe('private');
   await expect(requireOwnKey({ key, members }, 'b')).rejects.toThrow(`whose public_key is ${own}`);
+});
+
+test('audits that it switches an old journal over', async () => {
+  const key = join(directory, 'member.key');
+  const members = [{ origin: 'a', publicKey: await ensureMemberKey(key) }];
+  const fixture = new AuditLogFixture();
+  onTestFinished(() => fixture.close());
+  const audit = await fixture.open();
+  const store = oldReplica();
+  const { member } = await openMembership({
+    config: { state: directory, audit: { origin: 'a' } },
+    cluster: { name: 'test', key, members },
+    connectJournal: () => new MemoryDatabase().connect(),
+    store,
+    audit,
+    seenVersion: 0,
+    log: () => undefined,
+  });
+  await member.catchUp();
+  await member.close();
+  const { entries } = await audit.reader.queries().page({ operation: 'cluster.switch-over' }, { limit: 9 });
+  expect([entries.length, store.isSwitchedOver]).toEqual([1, true]);
 });

@@ -4,6 +4,7 @@ import type { KeyObject } from 'node:crypto';
 import { isDeepStrictEqual } from 'node:util';
 import type { Repairs } from '../../api/control/repair-service.ts';
 import type { ChangeApprovals } from '../../approvals/governed-change.ts';
+import type { EntryDraft } from '../../audit/entry/entry.ts';
 import type { Sequencer } from '../../audit/sequencer.ts';
 import { lastmile } from '../../common/command-hint.ts';
 import { CliError, EXIT } from '../../common/errors/cli-error.ts';
@@ -33,6 +34,13 @@ import { reviewGapAcceptance } from './shared-gaps.ts';
 export type ConnectJournal = (settings: () => ClusterConfig['database']) => Journal;
 
 const connectPostgres: ConnectJournal = (settings) => new PostgresJournal(settings);
+
+const SWITCH_OVER_ENTRY: EntryDraft = {
+  kind: 'log',
+  subject: 'lastmile',
+  operation: 'cluster.switch-over',
+  decision: 'allow',
+};
 
 interface MembershipOptions {
   readonly config: Pick<LastmileConfig, 'state' | 'audit'>;
@@ -105,6 +113,7 @@ export async function openMembership(options: MembershipOptions): Promise<Member
     seenVersion,
     ownLog: new MemberLog(options.audit, config.state),
     onArrival: options.onArrival,
+    onSwitchOver: async () => void (await options.audit.append(SWITCH_OVER_ENTRY)),
     log,
   }).catch((error: unknown) => {
     throw withRemovalStatus(error, store, origin);

@@ -62,17 +62,23 @@ export interface MemberOptions
   /** The number of records between snapshots. */
   readonly snapshotEvery?: number;
   readonly pollIntervalMs?: number;
+  /** Called before this broker queues the switch-over, which cannot be undone. It throws to refuse the start. */
+  readonly onSwitchOver?: () => Promise<void>;
   readonly log: Log;
 }
 
 const CONFIRM_MS = 1500;
 
-/**
- * Returns the switch-over if the replica lacks it. It must precede every other write of this broker, because a record
- * that needs a missing table would stop every member.
- */
-function dueSwitchOver({ store }: Replica): Call[] {
-  return store.isSwitchedOver ? [] : [callOf(FormatRows, 'switchOver')];
+/** It must precede every other write of this broker, because a record that needs a missing table would stop every member. */
+const SWITCH_OVER = callOf(FormatRows, 'switchOver');
+
+/** Uses the outbox, which is sent before any later call and outlasts an outage of the database. */
+async function queueSwitchOver(replica: Replica, { onSwitchOver, log }: MemberOptions): Promise<void> {
+  const call = encodeCall(SWITCH_OVER);
+  if (replica.store.isSwitchedOver || replica.unsent().includes(call)) return;
+  await onSwitchOver?.();
+  replica.keepUnsent(call);
+  log('info', 'switching the cluster over to the current journal format');
 }
 
 export class Member implements Cluster, ClusterRepair, ReplicatedCalls {
@@ -127,8 +133,7 @@ export class Member implements Cluster, ClusterRepair, ReplicatedCalls {
     const declareLoss = lossDeclaration(replica, options.origin, seenVersion, hasLostState);
     declareLoss();
     const remembered = await foundOrJoin(parts);
-    // The outbox is sent before any later call, and outlasts an outage of the database.
-    for (const call of dueSwitchOver(replica)) replica.keepUnsent(encodeCall(call));
+    await queueSwitchOver(replica, options);
     declareLoss();
     const syncLoop = new SyncLoop({
       ...parts,
@@ -314,7 +319,7 @@ export class Member implements Cluster, ClusterRepair, ReplicatedCalls {
   }
 
   get unsentCount(): number {
-    return this.#replica.unsent().length;
+    return this.#replica.unsent().length - this.unsent(FormatRows).length;
   }
 
   async catchUp(): Promise<void> {
@@ -398,7 +403,8 @@ export class Member implements Cluster, ClusterRepair, ReplicatedCalls {
         });
       }
       // The outbox waits until this repair has ended the recovery.
-      return this.#giveUpRecords(origins, [...dueSwitchOver(this.#replica), ...alongside], windows);
+      const first = this.#replica.store.isSwitchedOver ? [] : [SWITCH_OVER];
+      return this.#giveUpRecords(origins, [...first, ...alongside], windows);
     });
   }
 

@@ -2,7 +2,7 @@
 
 /** A member appends the switch-over to a journal that lacks it. */
 
-import { afterEach, beforeEach, expect, test } from 'vitest';
+import { afterEach, beforeEach, expect, test, vi } from 'vitest';
 import { MemoryCluster, once } from '../../../../test/fakes/cluster/memory-cluster.ts';
 import { oldReplica } from '../../../../test/fakes/cluster/old-journal.ts';
 import { portOf } from '../../sqlite/port.ts';
@@ -20,10 +20,10 @@ afterEach(() => all[Symbol.asyncDispose]());
 const switchOvers = () =>
   all.database.content.records.filter(({ body }) => Buffer.from(body).includes('switchOver'));
 
-function startCutOff(origin: string, store = oldReplica()) {
+function startCutOff(origin: string, more = {}) {
   const journal = all.database.connect();
   journal.isCut = true;
-  return all.start(origin, { store, journal });
+  return all.start(origin, { store: oldReplica(), journal, ...more });
 }
 
 test('the first member appends it, which protects the new tables and reaches the snapshot', async () => {
@@ -47,11 +47,25 @@ test('a cluster that this build founds needs none', async () => {
 test('members start during an outage, and may all append it afterwards', async () => {
   const members = [await startCutOff('a'), await startCutOff('b')];
   expect(members.map(({ store }) => store.isSwitchedOver)).toEqual([false, false]);
+  // It is no restriction, so no alarm may count it as one.
+  expect(members.map(({ cluster }) => cluster.unsentCount)).toEqual([0, 0]);
   for (const { line } of members) line.isCut = false;
-  for (const member of members) await once(member, () => member.cluster.unsentCount === 0);
+  for (const member of members) await once(member, () => new Replica(member.store).unsent().length === 0);
   await portOf(GapRows, members[0].store).accept({ gap: GAP });
   await members[1].cluster.catchUp();
   expect([new GapRows(members[1].store).all(), switchOvers().length]).toEqual([[GAP], 2]);
+});
+
+test('it is audited and logged once, before it is queued', async () => {
+  const store = oldReplica();
+  const onSwitchOver = vi.fn().mockRejectedValueOnce(new Error('the audit log is full'));
+  await expect(startCutOff('a', { store, onSwitchOver })).rejects.toThrow('the audit log is full');
+  expect(new Replica(store).unsent()).toEqual([]);
+  const a = await startCutOff('a', { store, onSwitchOver });
+  expect(a.logged).toContain('switching the cluster over to the current journal format');
+  await all.stop(a);
+  await startCutOff('a', { store, onSwitchOver });
+  expect(onSwitchOver).toHaveBeenCalledTimes(2);
 });
 
 test('it precedes the first write after an outage', async () => {
@@ -73,5 +87,5 @@ test('it waits for a rollback recovery, and `go-on` appends it before the absenc
   expect([a.cluster.awaited(), store.isSwitchedOver]).toEqual([['b', 'c'], false]);
   await a.cluster.goOnWithout(['b', 'c'], [], [{ counter: 'hourly', forMs: 3_600_000 }]);
   expect(a.cluster.absences()).toMatchObject([{ origin: 'b' }, { origin: 'c' }]);
-  expect([a.cluster.obstacle, a.cluster.unsentCount]).toEqual([undefined, 0]);
+  expect([a.cluster.obstacle, replica.unsent()]).toEqual([undefined, []]);
 });
