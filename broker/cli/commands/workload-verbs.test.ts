@@ -273,6 +273,14 @@ describe('encrypt and decrypt', () => {
     expect(statSync(shell.path('opened')).mode & 0o077).toBe(0);
   });
 
+  it('encrypts nothing under associated data whose letters were lost to another encoding', async () => {
+    const data = Buffer.from('tenant=René', 'latin1').toString();
+    const run = await shell.run(['encrypt', 'k', '--as', 'payments', '--associated-data', data], {
+      stdin: Buffer.from('a secret'),
+    });
+    expect(run).toMatchObject({ code: 2, out: '', err: expect.stringContaining('not valid UTF-8') });
+  });
+
   it.each([100, 200_000])('exits 4 when decrypting %d bytes with the wrong associated data', async (size) => {
     await shell.run(['encrypt', 'k', '--as', 'payments', '--associated-data', 'a', '--out', 'sealed'], {
       stdin: randomBytes(size),

@@ -72,6 +72,30 @@ it('names UTF-16 without a byte-order mark', () => {
   expect(() => read(Buffer.from(HEX, 'utf16le'))).toThrow('UTF-16');
 });
 
+it.each([
+  Buffer.from('<html><head><title>403</title></head><body>Accès refusé</body></html>', 'latin1'),
+  Buffer.from(`${HEX}  résumé.pdf`, 'latin1'),
+  `${HEX}\x1a`,
+  `${HEX}\0`,
+  `\x1b[32m${BASE64}\x1b[0m`,
+  [...HEX].map((digit) => `${digit}\0\0\0`).join(''),
+])('takes no damaged text for bytes: %j', (text) => {
+  expect(() => read(text)).toThrow(/text|NUL/);
+});
+
+it.each([`${HEX.slice(0, 64)}\n${HEX.slice(64)}\n`, 'lastmile-release-linux-x86_64-20270108-full'])(
+  'takes %j for no digest, although it has the length of one',
+  (text) => {
+    expect(() => binaryValue(Buffer.from(text), 'it', 'digest')).toThrow('not one digest');
+  },
+);
+
+it('takes no ciphertext for text because its key has a long name', () => {
+  const ciphertext = Buffer.concat([Buffer.from(`LMc1${'team/key'.repeat(32)}`), BYTES]);
+  expect(binaryValue(ciphertext, 'it', 'ciphertext')).toEqual(ciphertext);
+  expect(binaryValue(Buffer.from(ciphertext.toString('base64')), 'it', 'ciphertext')).toEqual(ciphertext);
+});
+
 it('leaves binary values alone, also those that start or end like text', () => {
   const edges = ['', 'fffe', 'feff', 'efbbbf', '3078', '6162636465'].map((hex) => Buffer.from(hex, 'hex'));
   for (let seed = 0; seed < 3000; seed++) {
@@ -86,8 +110,10 @@ it('recognises the start of a ciphertext or an envelope in text', () => {
   for (const start of ['LMc1', 'lastmile-envelope-v4\n']) {
     const ciphertext = Buffer.concat([Buffer.from(start), BYTES]);
     expect(isCiphertextAsText(ciphertext)).toBe(false);
-    for (const save of SAVED)
-      expect(isCiphertextAsText(Buffer.from(save(ciphertext.toString('base64'))))).toBe(true);
+    const base64 = ciphertext.toString('base64');
+    for (const text of [base64, `vault:v1:${base64}`, `\\x${ciphertext.toString('hex')}`]) {
+      for (const save of SAVED) expect(isCiphertextAsText(Buffer.from(save(text)))).toBe(true);
+    }
   }
   expect(isCiphertextAsText(Buffer.from(BASE64))).toBe(false);
 });

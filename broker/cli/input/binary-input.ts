@@ -4,7 +4,7 @@ import { isUtf8 } from 'node:buffer';
 import { ByteSource } from '../../client/envelope/byte-source.ts';
 import { CliError, EXIT } from '../../common/errors/cli-error.ts';
 import { decodeText, InputFileError } from '../../common/text/decode.ts';
-import { fromHexOrBase64 } from '../../common/text/encoded-bytes.ts';
+import { fromHexOrBase64, isSurelyText } from '../../common/text/encoded-bytes.ts';
 import type { CliContext } from '../shared/context.ts';
 import { inputName, openInput, readFileBytes } from './files.ts';
 
@@ -22,7 +22,12 @@ const ENOUGH_UTF_8 = 48;
 /** The first line of an envelope is text, and so is an envelope that is cut off there. */
 const ENVELOPE_START = 'lastmile-envelope-v';
 const CIPHERTEXT_START = 'LMc1';
-const UTF_16_WITHOUT_MARK = /^\0?(?:[\t-~]\0){15}/;
+
+const DIGEST_LINES = /^[0-9a-f]{64}\s*\n\s*[0-9a-f]{64}$/i;
+/** Fewer than one in 2^32 digests has no capital letter in base64url. */
+const NAME = /^(?!sha\d+-)(?=.*[-_])[a-z0-9_-]+$/;
+/** PostgreSQL's `bytea`, and Vault's Transit. */
+const RECORD_PREFIX = /^(?:\\x|vault:v\d+:)/;
 
 /** Each has the value as its first group. */
 const LABELLED = [
@@ -35,15 +40,18 @@ const LABELLED = [
 ];
 
 /** Returns undefined for binary content. Of random values of 32 bytes, about one in 2^40 counts as text. */
-function textOf(content: Buffer, name: string): string | undefined {
+function textOf(content: Buffer, name: string, noun: Noun): string | undefined {
+  // The header of a ciphertext names its key.
+  if (noun === 'ciphertext' && isCiphertextStart(content)) return undefined;
   let text: string;
   try {
     text = decodeText(content, name);
   } catch (error) {
     if (!(error instanceof InputFileError)) throw error;
-    if (UTF_16_WITHOUT_MARK.test(content.toString('latin1', 0, 31))) throw error;
+    if (isSurelyText(content)) throw error;
     return undefined;
   }
+  if (isSurelyText(content)) return text;
   const sample = text.slice(0, SAMPLE_BYTES);
   if (sample === '' || /[^\P{Cc}\t\n]|\ufffd/u.test(sample)) return undefined;
   // Most pairs of random bytes are a letter in UTF-16, and a few short values are valid UTF-8 by chance.
@@ -57,19 +65,24 @@ function textOf(content: Buffer, name: string): string | undefined {
  * @throws CliError with exit code 2 for any other text, which shows no tampering
  */
 export function binaryValue(content: Buffer, name: string, noun: Noun): Buffer {
-  const text = textOf(content, name)?.trim();
+  const text = textOf(content, name, noun)?.trim();
   if (text === undefined) return content;
   const labelled = LABELLED.map((form) => form.exec(text)?.[1]).find((value) => value !== undefined);
   const bytes = fromHexOrBase64(labelled ?? text);
-  if (bytes === undefined || bytes.length < MIN_BYTES) {
+  if (bytes === undefined || bytes.length < MIN_BYTES || (noun === 'digest' && isNoDigest(text))) {
     throw new CliError(EXIT.usage, `${name} is text, but not one ${noun} in hex or base64`, {
       advice: 'check the step that wrote or downloaded it',
     });
   }
-  if (textOf(bytes, name) === undefined) return bytes;
+  if (textOf(bytes, name, noun) === undefined) return bytes;
   throw new CliError(EXIT.usage, `${name} is the hex or base64 of more text, not of a ${noun}`, {
     advice: `encode the binary ${noun} only once`,
   });
+}
+
+/** A list of digests, or a name such as `app-linux-x64`, can decode to bytes of a digest's length, which would be signed. */
+function isNoDigest(text: string): boolean {
+  return DIGEST_LINES.test(text) || NAME.test(text);
 }
 
 /** @throws CliError with exit code 2 if the file is empty, too large or other text, none of which shows tampering */
@@ -100,7 +113,7 @@ export async function openCiphertextInput(
   const name = inputName(file);
   const start = await source.peek(SAMPLE_BYTES);
   if (ENVELOPE_START.startsWith(start.toString('latin1', 0, ENVELOPE_START.length))) return source;
-  if (textOf(start, name) === undefined) return source;
+  if (textOf(start, name, 'ciphertext') === undefined) return source;
   const content = await source.read(MAX_CIPHERTEXT_TEXT_BYTES + 1);
   if (content.length <= MAX_CIPHERTEXT_TEXT_BYTES) {
     return ByteSource.of(binaryValue(content, name, 'ciphertext'));
@@ -112,7 +125,13 @@ export async function openCiphertextInput(
 
 /** True if a file of any kind starts like one of Lastmile's ciphertexts in hex or base64. */
 export function isCiphertextAsText(content: Buffer): boolean {
-  const start = content.toString('latin1', 0, SAMPLE_BYTES).replaceAll(/[^\w+/-]/g, '');
-  const decoded = fromHexOrBase64(start.slice(0, 2 * MIN_BYTES))?.toString('latin1') ?? '';
-  return decoded.startsWith(ENVELOPE_START) || decoded.startsWith(CIPHERTEXT_START);
+  const ascii = content.toString('latin1', 0, SAMPLE_BYTES).replaceAll(/[^!-~]/g, '');
+  const start = ascii.replace(RECORD_PREFIX, '').replaceAll(/[^\w+/-]/g, '');
+  const decoded = fromHexOrBase64(start.slice(0, 2 * MIN_BYTES));
+  return decoded !== undefined && isCiphertextStart(decoded);
+}
+
+function isCiphertextStart(bytes: Buffer): boolean {
+  const start = bytes.toString('latin1', 0, ENVELOPE_START.length);
+  return start === ENVELOPE_START || start.startsWith(CIPHERTEXT_START);
 }

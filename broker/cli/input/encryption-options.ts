@@ -3,6 +3,7 @@
 import { InvalidArgumentError } from 'commander';
 import type { DecryptInput } from '../../client/client.ts';
 import { CliError, EXIT } from '../../common/errors/cli-error.ts';
+import { hasLostBytes } from '../../common/text/decode.ts';
 import { type EncryptionContext, encryptionContextProblem } from '../../proto/context-limits.ts';
 import { positiveInteger } from './arguments.ts';
 
@@ -28,6 +29,13 @@ function addPair(text: string, earlier: EncryptionContext = {}): EncryptionConte
   const problem = Object.hasOwn(earlier, name) ? 'the name is given twice' : encryptionContextProblem(pairs);
   if (problem !== undefined) throw new InvalidArgumentError(problem);
   return pairs;
+}
+
+/** Parses new associated data. A decryption skips this check, so that stored ciphertexts still open. */
+export function newAssociatedData(text: string): string {
+  // Node replaces every invalid byte alike, so different values would become equal.
+  if (hasLostBytes(text)) throw new InvalidArgumentError('it is not valid UTF-8: convert it with `iconv`');
+  return text;
 }
 
 /** Returns the request fields that a ciphertext authenticates. */

@@ -40,6 +40,9 @@ describe('list formats', () => {
     '#TYPE System.Object\n"Run ID","Title"\n"4711","a"\n"4712","C:\\"\n',
     'sep=;\nRuns of May, all;\n;\ntitle;run_id\na, b;4711\n;4712\n',
     'title\trun_id\n\t4711\nb c\t4712\n',
+    'title\trun_id\nRevert "x" #12\t4711\n"Quoted" title\t4712\n',
+    "title,run_id\nUse 'foo' #3,4711\nb,4712,\n",
+    'run_id,title\n4711,fix a, b\n4712,c\n',
   ])('extracts the run IDs from the list %j', (text) => expect(values(text)).toEqual(['4711', '4712']));
 
   it.each([
@@ -84,6 +87,8 @@ it.each([
   ['{"id":1}\n{"attempt":2}', {}, /item 2 .*--column/],
   ['id,attempt\n1,2', { column: 'run' }, /no single one is `run`/],
   ['run_id,title\n1,a\n,b', {}, /runs:3 has no value in column 1/],
+  ['title,run_id\nFix "a, b" now,4711', {}, /runs:2 has more fields than the header/],
+  ['title,run_id\n"a,4711\n"b",4712', {}, /runs:2 has an unbalanced quotation mark/],
   ['4711\n"4712\n', {}, /runs:2 has an unbalanced quotation mark/],
   ['```\n4711\n```\n', {}, /Markdown code fence/],
   ['[“4711”]', {}, /curly quote/],

@@ -96,6 +96,8 @@ const CSV_OPTIONS = {
 /** A quoted value as CSV, Excel (`="0012"`), `jq`, YAML or a word processor writes it. */
 const QUOTED =
   /(?<=^|[,;\s])=?(?:"((?:[^"\\]|""|\\"(?![,;\s]|$)|\\){0,65536})"|'([^'\n]{0,1024})'|“([^”\n]{0,1024})”)(?=[,;\s]|$)/g;
+/** Quoted words that only start a field, as in a title that a tool exports without escaping it. */
+const QUOTED_WORDS = /(?<=^|[,;\t])"([^",;\t\n]+)"(?= +[^\s",;])/gm;
 /** A line of comment, the `sep=` line from which Excel reads its delimiter, and the dash of a YAML list. */
 const LINE_MARKUP = /^[ \t]*(?:#|\/\/).*|^sep=.$|^ *- /;
 /** A `#` before a digit, as in `Fix #12`, starts no comment. In a table, one must follow the last field. */
@@ -107,7 +109,10 @@ const withEmptyQuotes = (csv: string): string => csv.replaceAll(/(?<=^|[,;\s])"[
 
 /** Drops the comments and writes every quoted value as CSV does. Each value stays on its line. */
 function asCsv(text: string, comment: RegExp): string {
-  const pattern = new RegExp(`${LINE_MARKUP.source}|${QUOTED.source}(?: +#.*)?|${comment.source}`, 'gm');
+  const pattern = new RegExp(
+    `${LINE_MARKUP.source}|${QUOTED.source}(?: +#(?!\\d).*)?|${comment.source}`,
+    'gm',
+  );
   return text.replaceAll(pattern, (_all, double?: string, single?: string, curly?: string) => {
     const value = double?.replaceAll(/""|\\["\\]/g, (pair) => pair.slice(1)) ?? single ?? curly;
     return value === undefined ? '' : `"${value.replaceAll('"', '""')}"`;
@@ -187,7 +192,10 @@ class ListParser {
       // Rows above the header are titles.
       const { cells: names, where } = rows[header]!;
       const label = names.findIndex((name) => LABEL.test(columnKey(name)));
-      items = this.#column(rows.slice(header + 1), this.#columnIn(names, where), label);
+      const at = this.#columnIn(names, where);
+      const records = rows.slice(header + 1);
+      if (at > 0) this.#refuseShiftedFields(records, names.length);
+      items = this.#column(records, at, label);
     } else if (column !== undefined && wide !== undefined) {
       if (!/^[1-9]\d*$/.test(column)) throw this.#noColumn(wide.where, wide.cells);
       items = this.#column(rows, Number(column) - 1, -1);
@@ -219,7 +227,10 @@ class ListParser {
       return wholeRows.filter((row) => row !== undefined);
     }
     const delimiter = delimiterOf(text);
-    const csv = asCsv(text, delimiter === ' ' ? COMMENT.line : COMMENT.table);
+    const csv =
+      delimiter === ' '
+        ? asCsv(text, COMMENT.line)
+        : asCsv(text, COMMENT.table).replaceAll(QUOTED_WORDS, '$1');
     const rows: Row[] = [];
     let line = 1;
     const onRecord = (parsed: unknown): undefined => {
@@ -278,6 +289,15 @@ class ListParser {
     if (isQuoted === true) return true;
     return (
       cells.every((cell) => cell === '' || this.#isValue(cell)) && !/^\d{1,3}(?:,\d{3})+$/.test(cells.join())
+    );
+  }
+
+  /** An unquoted delimiter in an earlier field would put other text in the wanted column. */
+  #refuseShiftedFields(rows: readonly Row[], width: number): void {
+    const long = rows.find(({ cells }) => cells.slice(width).some((cell) => cell !== ''));
+    if (long === undefined) return;
+    throw this.#usageError(
+      `${long.where} has more fields than the header: quote each field that has a delimiter`,
     );
   }
 

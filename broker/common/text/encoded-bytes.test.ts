@@ -10,6 +10,8 @@ it.each([
   `\ufeff${hash('sha256', 'a', 'base64')}\n`,
   `sha256=${hash('sha256', 'a')}`,
   `${hash('sha1', 'a')}  a.json`,
+  'Error: couldn’t fetch the digest of the release from the store',
+  Buffer.from(`\ufeff${hash('sha256', 'a')}`, 'utf16le'),
 ])('%j is surely text', (text) => {
   expect(isSurelyText(Buffer.from(text))).toBe(true);
 });

@@ -1,11 +1,13 @@
 /** Recognises and decodes bytes that are written as hex or base64. */
 
 const ALPHABETS = /^[\w+/=\t\n\r -]+$/;
-const PRINTABLE = /^[\t\n\r -~]+$/;
+const PRINTABLE = /[\t\n\r -~]+/g;
 const MIN_ALPHABET_BYTES = 32;
 const MIN_PRINTABLE_BYTES = 48;
+/** Text may have an accent, a curly quote or a terminal's colour code. */
+const MAX_OTHER_SHARE = 1 / 16;
 /** No more is read, so the check costs the same for every request. */
-const SAMPLE_BYTES = 128;
+const SAMPLE_BYTES = 256;
 const BYTE_ORDER_MARK = /^\xef\xbb\xbf/;
 
 const HEX_PREFIX = /^(?:0x|\\x)/i;
@@ -14,17 +16,15 @@ const MAX_TYPOS = 2;
 
 /**
  * True if bytes that should look random, such as a digest or a signature, are text. Random bytes are mistaken for text
- * less than once in 2^59 times, so the broker can refuse a request for it.
+ * less than once in 2^50 times, so the broker can refuse a request for it.
  */
 export function isSurelyText(bytes: Uint8Array): boolean {
-  if (bytes.length < MIN_ALPHABET_BYTES) return false;
-  const sample = Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length).toString(
-    'latin1',
-    0,
-    SAMPLE_BYTES,
-  );
-  const pattern = bytes.length < MIN_PRINTABLE_BYTES ? ALPHABETS : PRINTABLE;
-  return pattern.test(sample.replace(BYTE_ORDER_MARK, ''));
+  const start = Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length).toString('latin1', 0, SAMPLE_BYTES);
+  // Without its NULs, ASCII text is the same in every Unicode encoding.
+  const sample = start.replace(BYTE_ORDER_MARK, '').replaceAll('\0', '');
+  if (sample.length < MIN_ALPHABET_BYTES) return false;
+  if (sample.length < MIN_PRINTABLE_BYTES) return ALPHABETS.test(sample);
+  return sample.replaceAll(PRINTABLE, '').length <= sample.length * MAX_OTHER_SHARE;
 }
 
 /** Decodes either alphabet, with or without padding. Unlike `Buffer.from`, it skips no invalid character. */

@@ -8,7 +8,11 @@ import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import { optionalVersion } from '../../input/arguments.ts';
 import { generateEnvelopeKey, ignoreTooLong } from '../../input/data-key.ts';
 import { KeyVersions } from '../../input/data-key-versions.ts';
-import { authenticatedFields, encryptionContextOptions } from '../../input/encryption-options.ts';
+import {
+  authenticatedFields,
+  encryptionContextOptions,
+  newAssociatedData,
+} from '../../input/encryption-options.ts';
 import { openInput, writeOutput } from '../../input/files.ts';
 import { KEY_VERSION } from '../../input/key-options.ts';
 import { callWithApproval, KEY_USE_OPTIONS } from '../../input/request-options.ts';
@@ -29,7 +33,10 @@ interface Sealed {
 
 const OPTIONS = {
   ...KEY_VERSION,
-  '--associated-data <text>': 'data to authenticate but not store; decryption needs the same value',
+  '--associated-data <text>': {
+    help: 'data to authenticate but not store; decryption needs the same value',
+    parse: newAssociatedData,
+  },
   ...encryptionContextOptions('pair that decryption must repeat; rules see it and the audit log keeps it'),
   ...OUT,
   ...KEY_USE_OPTIONS,

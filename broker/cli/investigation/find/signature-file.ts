@@ -69,8 +69,10 @@ export function signaturesIn(
     .trim();
   if (text !== undefined && /^(?:\[\s*)?\{\s*"\w+"\s*:/.test(text))
     return ofEach(jsonDocuments(text, name).flat(), 'JSON item', envelopeSignatures);
-  if (text !== undefined && /^(?:sk-)?(?:ssh|ecdsa)-\S+[ \t]+AAAA/.test(text)) {
-    return ofEach(linesOf(text), 'item', sshCertificateSignatures);
+  // The comment of an SSH certificate may be in any encoding.
+  const sshText = text ?? file.toString('latin1');
+  if (/^(?:sk-)?(?:ssh|ecdsa)-\S+[ \t]+AAAA/.test(sshText)) {
+    return ofEach(linesOf(sshText), 'item', sshCertificateSignatures);
   }
   if (text === undefined || !/^[\s!-~]*$/.test(text))
     return file.length < 64 ? [] : [{ digests: digestsOf(file), isOpaque: !isBareSignature(file) }];
