@@ -8,8 +8,7 @@ import { clockBlocker, frozenBlocker, problemText } from './blocker.ts';
 import { blockerAlarms } from './blocker-alarms.ts';
 
 const HOUR = 3_600_000;
-const alarmsOf = (tasks) =>
-  blockerAlarms(tasks, 0, { summary: ([first]) => first.blocker.fact, warning: '' });
+const alarmsOf = (tasks) => blockerAlarms(tasks, 0, { summary: ([first]) => first.blocker.fact });
 
 /** Returns the note as another member reads it from the leader's heartbeat. */
 function atMember(note) {

@@ -166,5 +166,4 @@ it("waits if another broker's log loses entries during the waiting period", asyn
   const alarm = await expectAlarm('destruction-has-gaps', destructionAlarms(a.destructions, Date.now()));
   expect(commandsOf(alarm)[1]).toContain('--despite-gaps');
   expect(a.destructions.list()[0].problem).toMatch(/with `lastmile keys destroy --despite-gaps`$/);
-  expect(alarm.warning).toContain('destroy the version with --despite-gaps; ');
 });

@@ -142,7 +142,7 @@ test('warns in advance which policy rules would stop working during a database o
   const found = statusOf(a.cluster, 0, [], new Map(allowRules)).alarms();
   expect(needsPerson(await expectAlarm('cluster-rules-need-database', found))).toBe(false);
   expect(warningsOf(found)).toContainEqual(
-    expect.stringMatching(/need the database.*: limited.signs, guarded.signs, approved.signs, fresh.signs$/),
+    expect.stringMatching(/need the database.*: limited.signs, guarded.signs, approved.signs, fresh.signs;/),
   );
 });
 

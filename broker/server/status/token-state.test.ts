@@ -91,5 +91,5 @@ it('needs a person once a drain has left keys short of a replica for 30 minutes'
   const after = (minutes) => tokenStateAlarms(token, ['k#1'], Date.now() - minutes * 60_000);
   expect(after(29).map(needsPerson)).toEqual([false]);
   const found = await expectAlarm('token-drained-long', after(31));
-  expect([needsPerson(found), found.warning]).toEqual([true, after(29)[0].warning]);
+  expect([needsPerson(found), found.summary]).toEqual([true, after(29)[0].summary]);
 });

@@ -9,7 +9,7 @@ export interface AcceptedRead {
   readonly leaf: number;
 }
 
-export interface VersionName {
+interface VersionName {
   readonly key: string;
   readonly version: number;
 }
@@ -61,7 +61,7 @@ export class AcceptedReadRows {
   }
 }
 
-/** For the writes that end a waiting period. Older builds run those too, but never on a state that has the table. */
+/** For the writes that end a waiting period. */
 export function forgetAcceptedReads(store: StateStore, key: string, version: number): void {
   if (!store.hasTable('key_accepted_read')) return;
   store.changeTable('key_accepted_read', () => store.sql(DELETE).run(key, version));

@@ -1,4 +1,8 @@
+import { execFileSync } from 'node:child_process';
 import { generateKeyPairSync, randomBytes, sign, verify, X509Certificate } from 'node:crypto';
+import { mkdtempDisposableSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
 import { rootCertificates } from 'node:tls';
 import * as fc from 'fast-check';
 import { expect, it } from 'vitest';
@@ -49,6 +53,16 @@ it('extracts the signature and TBSCertificate from a PEM or DER certificate', ()
     expect(found!.digests).toEqual([sha256Text(signature)]);
     expect(verify('sha256', found!.content!, root.publicKey, signature)).toBe(true);
   }
+});
+
+it('reads an SSH certificate whose comment is not UTF-8', () => {
+  using scratch = mkdtempDisposableSync(join(tmpdir(), 'lastmile-ssh-'));
+  const script =
+    "ssh-keygen -q -t ed25519 -N '' -f k && ssh-keygen -q -s k -I id k.pub && cut -d ' ' -f 1,2 k-cert.pub";
+  const line = execFileSync('sh', ['-c', script], { cwd: scratch.path, encoding: 'utf8' }).trim();
+  const expected = signaturesIn(Buffer.from(line));
+  expect(expected).toMatchObject([{ content: expect.anything() }]);
+  expect(signaturesIn(Buffer.from(`${line} rené@host\n`, 'latin1'))).toEqual(expected);
 });
 
 it('rejects truncated JSON, even after a complete item', () => {
