@@ -82,8 +82,8 @@ export async function openStandby(
   if (isClusteredState(store) !== (config.cluster !== undefined))
     throw new Error('`cluster` was added to or removed from lastmile.yaml: that takes a restart');
   if (config.cluster !== undefined) {
-    const { requireOwnKey } = await loadClusterCode();
-    await requireOwnKey(config.cluster, config.audit.origin);
+    const { checkTakeover } = await loadClusterCode();
+    await checkTakeover(config.cluster, config.audit.origin, store);
   }
   const catalog = await KeyCatalog.open(portOf(KeyRows, store), config.audit.key);
   await readLog(config, store, catalog);

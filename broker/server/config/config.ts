@@ -24,7 +24,7 @@ import { logOrigin } from '../../common/config/values.ts';
 import { deniedMessage } from '../../common/fs/file-content.ts';
 import { isDenied, readBytesSync, readTextSync } from '../../common/text/read-file.ts';
 import { looksLikeCredential, looksLikePath } from '../../common/text/secret-path.ts';
-import { isRecord, messageOf } from '../../common/unknown.ts';
+import { messageOf } from '../../common/unknown.ts';
 import { toReconciliation, toUsageApi } from '../../incident/reconciliation/config.ts';
 import { explainUnacceptable, withoutEmptiedMappings } from './accepted-risks.ts';
 import { toAttestation } from './attestation.ts';
@@ -372,15 +372,6 @@ function toAudit({ audit }: ConfigDocument, at: (path: string) => string) {
     refusalQuotaBytesPerHour: audit.refusal_quota,
     sinks: audit.sinks.map((sink) => toSink(sink, at)),
   } as const;
-}
-
-/** True if lastmile.yaml itself has the key at this path, even with the default value. */
-export function hasSetting({ settings }: Pick<LastmileConfig, 'settings'>, path: readonly string[]): boolean {
-  const found = path.reduce<unknown>(
-    (value, key) => (isRecord(value) ? value[key] : undefined),
-    settings.written,
-  );
-  return found !== undefined;
 }
 
 function toToken(token: ConfigDocument['tokens'][number], at: (path: string) => string): TokenConfig {

@@ -47,7 +47,7 @@ import { announceControlAddress } from '../cluster/control-addresses.ts';
 import { FormerMembers } from '../cluster/former-members.ts';
 import { openClusterStatus, openFreezes, recordReplicaVersionInEntries } from '../cluster/replica-wiring.ts';
 import { VersionSkewMonitor } from '../cluster/version-skew.ts';
-import { hasSetting, type LastmileConfig } from '../config/config.ts';
+import type { LastmileConfig } from '../config/config.ts';
 import { processUsers } from '../config/process-users.ts';
 import { DormantRules } from '../policy/dormant-rules.ts';
 import { readPolicy } from '../policy/reader.ts';
@@ -372,13 +372,11 @@ async function openServices(storage: Storage) {
   if (control) {
     control.storedData = {
       store,
-      freezes,
       catalog,
       activePolicy: async () => {
         const bytes = await policy.read(policy.current.hash);
         return bytes && (await readPolicy({ bytes, options: { isInForce: true }, before: undefined })).loaded;
       },
-      hasSetting: (...path) => hasSetting(configuration.current, path),
     };
   }
   const counting = { ...onTokens, configuration, audit, catalog, pagesAndEgress, firstLeaf, log };

@@ -1,7 +1,6 @@
 /** Defines a row of the table of capabilities. No field is optional, so that an omission does not compile. */
 
 import type { LoadedPolicy } from '../../../policy/load/load.ts';
-import type { Freezes } from '../freezes.ts';
 import type { StateStore } from '../sqlite/database.ts';
 import type { KeyVersionRow, StateTime } from '../tables/key-rows.ts';
 
@@ -14,12 +13,9 @@ interface StoredVersion
 /** What a rollback would leave to the previous build. */
 export interface StoredData {
   readonly store: StateStore;
-  readonly freezes: Pick<Freezes, 'list'>;
   readonly catalog: { all(): readonly StoredVersion[]; readonly logKey?: string | undefined };
   /** Parses the policy, which can take seconds. Undefined if its text is missing. */
   activePolicy(): Promise<LoadedPolicy | undefined>;
-  /** True if the active lastmile.yaml has the key at this path. */
-  hasSetting(...path: readonly string[]): boolean;
 }
 
 export interface RollbackRule {

@@ -290,6 +290,19 @@ describe('a cluster from below the window', () => {
     });
   });
 
+  it('is refused a second live upgrade at one member, before any request is held', async () => {
+    unsupported.link('two', release.program);
+    await succeeds(two, 'upgrade --reason first');
+    unsupported.link('two', MAIN);
+    const before = two.instance.output().length;
+    await underLoad([two], async () => {
+      expect(await refuses(two, 'upgrade --reason second')).toContain(`${one.origin} is ${NOT_ADJACENT}`);
+    });
+    const steps = two.instance.output().slice(before);
+    expect(steps).toContain('upgrade: offered');
+    expect(steps).not.toContain('upgrade: holding');
+  });
+
   it('is refused a rolling upgrade', async () => {
     await two.stop();
     await expect(two.startWith(MAIN)).rejects.toThrow(`${one.origin} is ${NOT_ADJACENT}`);
