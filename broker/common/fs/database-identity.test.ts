@@ -32,7 +32,7 @@ const OPENED: readonly (readonly [
   ['the usage index', () => new UsageIndex(file), Error],
 ];
 
-describe.each(OPENED)('opening the SQLite database of %s', (_what, open, error) => {
+describe.each(OPENED)('opening the SQLite database of %s', (what, open, error) => {
   it.each([
     ['an unknown table', 'CREATE TABLE theirs (x); INSERT INTO theirs VALUES (1)'],
     // One of our own databases with this newer version would be emptied.
@@ -56,6 +56,8 @@ describe.each(OPENED)('opening the SQLite database of %s', (_what, open, error) 
     const id = readFileSync(file).readUInt32BE(68);
     expect(id).not.toBe(0);
     make('PRAGMA application_id = 0');
+    // Every index without an id has these tables.
+    if (what.includes('log index')) make('CREATE TABLE heads (x); CREATE TABLE bundles (x)');
     open().close(0, 0);
     expect(readFileSync(file).readUInt32BE(68)).toBe(id);
   });

@@ -23,8 +23,8 @@ it.each([
   expect(jsonMistake(text)).not.toContain('secret');
 });
 
-it('finds no mistake in valid JSON', () => {
-  fc.assert(
+it('finds no mistake in valid JSON', async () => {
+  await fc.assert(
     fc.property(fc.jsonValue({ stringUnit: 'binary' }), (value) => {
       expect(jsonMistake(JSON.stringify(value, undefined, 1))).toBeUndefined();
     }),

@@ -508,8 +508,9 @@ test('a canary is more severe than a first use, and each alarm names its own fin
     '--reason',
     'advised',
   ]);
-  expect(warningsOf(alarms)).toEqual([
-    'open anomaly findings on this broker: 8 (alerts: 7); see `lastmile findings list`',
+  expect(alarms.map(({ summary }) => summary)).toEqual([
+    'open anomaly findings on this broker: 1 about new behaviour',
+    'open anomaly findings on this broker: 7 about a request for a canary key',
   ]);
   expect(JSON.stringify(alarms)).not.toMatch(/spiffe:|decoy/);
 });
@@ -562,6 +563,8 @@ test("a cluster member reports a peer's missing baselines and its open findings"
   peer.reports = { [name]: { ...report(), run: 'other', open: 2, alerts: 1 } };
   await expectAlarm('anomalies-on-member', await alarms());
   expect(warningsOf(await alarms())).toEqual([
-    'cluster: open anomaly findings on b: 2 (alerts: 1); see `lastmile findings list`',
+    expect.stringMatching(
+      /^cluster: open anomaly findings on b: 2 \(alerts: 1\); .*`lastmile findings list`/,
+    ),
   ]);
 });

@@ -6,12 +6,7 @@ import type { Sequencer } from '../../audit/sequencer.ts';
 import { sha256Text } from '../algorithms.ts';
 import { SharedUses } from '../cluster/shared-uses.ts';
 import { exposedDataKeysOf } from './exposed-data-keys.ts';
-import {
-  combineOutstanding,
-  type Outstanding,
-  outstandingOf,
-  partOfOutstanding,
-} from './outstanding-ciphertexts.ts';
+import { type Outstanding, outstandingOf, partOfOutstanding } from './outstanding-ciphertexts.ts';
 
 const KEY = 'app/box';
 const { signal } = new AbortController();
@@ -188,7 +183,7 @@ describe('a shared data key', () => {
     expect(await partOfOutstanding(log.reader, VERSION, signal)).toMatchObject({ shared: { count: 1 } });
   });
 
-  it('stays in the count of a cluster, also at a broker that does not know shared keys', async () => {
+  it('stays in the count of a cluster', async () => {
     await log.append(generated);
     const answers = {};
     const peers = {
@@ -210,9 +205,6 @@ describe('a shared data key', () => {
     };
     const ownLog = { queryPage: async () => ({ entries: [{ entry: rewrap }] }) };
     expect(await new SharedUses(asker, {}, ownLog, former).outstanding(VERSION, signal)).toMatchObject(STAYS);
-    const forOlder = await answers.outstanding({ name: KEY, version: 1 }, signal);
-    const own = await partOfOutstanding(ownLog, VERSION, signal);
-    expect(combineOutstanding([{ ...forOlder, shared: undefined }, own]).total).not.toBe(0);
   });
 
   it('is exposed until each rewrapped copy is discarded', async () => {

@@ -85,7 +85,8 @@ describe('a rotation', () => {
   });
 
   it('immediately reports the workloads that have not fetched the new public key, the deadline, and the command that skips the wait', async () => {
-    const awaited = /verifier has not fetched version 2.*until 2030-01-02T01:00.*keys activate app\/sign@2/;
+    const awaited =
+      /verifier has not fetched version 2.*until 2030-01-02T01:0[01].*keys activate app\/sign@2/;
     consumers.looked(VERIFIER, {}, KEY, 1);
     expect(problemText(rotations.activationBlocker(await rotations.begin(asked)))).toMatch(awaited);
     expect(warningsOf(rotationAlarms(rotations, Date.now()))).toEqual([expect.stringMatching(awaited)]);

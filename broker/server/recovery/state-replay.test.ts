@@ -150,7 +150,7 @@ describe('recovery of a state database that is older than the audit log', () => 
       ['workload', 'stolen', OPERATOR],
     ]);
     expect(warningsOf(differences.alarms())[0]).toMatch(
-      /^the state was older than the log when the broker started \(entries \d+ to \d+, from 20.*Z on\); restored from the log: 2 freezes\./,
+      /^the state was older than the log when the broker started \(entries \d+ to \d+, from 20.*Z on\); restored from the log: 2 freezes;/,
     );
     await expectAlarm('state-behind-log', differences.alarms());
     expect(replayEntry(differences)).toMatchObject({
@@ -256,11 +256,9 @@ describe('recovery of a state database that is older than the audit log', () => 
     await copyState();
     await freeze('workload', 'a');
     await operatorChange('state.restore', {}, { kind: 'log', subject: 'lastmile' });
-    expect(warningsOf((await putBackTheCopy()).alarms())[0]).toContain(
-      'a freeze. This is expected after a restore;',
-    );
+    expect(warningsOf((await putBackTheCopy()).alarms())[0]).toContain('this is expected after a restore');
     await freeze('workload', 'b');
-    expect(warningsOf((await putBackTheCopy()).alarms())[0]).toContain('Find out why');
+    expect(warningsOf((await putBackTheCopy()).alarms())[0]).toContain('find out why');
   });
 
   it('ignores denied freeze requests', async () => {

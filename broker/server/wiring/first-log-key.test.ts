@@ -1,5 +1,6 @@
 import { expect, it, onTestFinished, vi } from 'vitest';
 import { KeyUseFixture } from '../../../test/fakes/key-use/key-use-fixture.ts';
+import { stepText } from '../../common/alarms/remedy-text.ts';
 import { Failure } from '../../common/errors/failure.ts';
 import { KeyRows } from '../../state/tables/key-rows.ts';
 import { FirstLogKey } from './first-log-key.ts';
@@ -30,7 +31,7 @@ function broker({ config = {}, logged = '', label = 'Key #1', quorum = false } =
       .ensure()
       .then(() => [
         fixture.catalog.versions(KEY).length,
-        first.obstacle && `${first.obstacle.why}; ${first.obstacle.advice}`,
+        first.obstacle && `${first.obstacle.why}; ${first.obstacle.remedy.map(stepText)}`,
       ]);
   return { fixture, ensure };
 }

@@ -3,6 +3,7 @@
 import { expect, it, vi } from 'vitest';
 import { PolicyError } from '../../../../policy/source/source-issue.ts';
 import { hashOf } from '../../../../test/fakes/approvals/governance-fixture.ts';
+import { addCapability } from '../../../../test/fakes/cluster/example-capability.ts';
 import {
   OPERATOR,
   type PolicyBroker,
@@ -11,6 +12,8 @@ import {
 } from '../../../../test/fakes/cluster/policy-cluster.ts';
 import { ruleOf, withTenants } from '../../../../test/fakes/policy/tenant-policy.ts';
 import { EditConflict } from '../../../api/control/policy-service.ts';
+import { analysePolicy } from '../analyse-policy.ts';
+import * as reader from '../reader.ts';
 
 function keysIn(policy: Uint8Array): string[] {
   return JSON.parse(Buffer.from(policy).toString()).rules.map(({ id }: { id: string }) => id);
@@ -48,7 +51,12 @@ it("applies a tenant's grant at once, without another running broker", async () 
   expect(a.recorded('activate').at(-1)).toMatchObject({ after: hashOf(signing(['k'])), way: 'at-once' });
 });
 
-it("refuses `operations: [all]` in a tenant's file until every member supports it", async () => {
+it("refuses a new term in a tenant's file until every member supports it", async () => {
+  using _row = addCapability('a new term', {
+    inPolicy: (policy) => policy.rules.some(({ operations }) => [...operations].includes('decrypt')),
+  });
+  // The reader's thread would not know the row.
+  using _read = vi.spyOn(reader, 'readPolicy').mockImplementation(async (policy) => analysePolicy(policy));
   await using all = new PolicyCluster(Buffer.from(withTenants({})).toString());
   const [a] = all.brokers;
   await all.start([a]);
@@ -56,7 +64,7 @@ it("refuses `operations: [all]` in a tenant's file until every member supports i
     const rules = [ruleOf('shop', { effect: 'deny', operations: [operation] })];
     return a.policy.amend(() => withTenants({ shop: { rules } }), OPERATOR, 'CHG-2');
   };
-  await expect(deny('all')).rejects.toThrow('not every broker supports this file yet');
+  await expect(deny('decrypt')).rejects.toThrow('not every broker supports this file yet');
   expect(await deny('sign')).toEqual({ hash: a.hash });
 });
 

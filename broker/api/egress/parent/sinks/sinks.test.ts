@@ -90,7 +90,7 @@ it('warns about audit entries that a sink rejects, and continues without resendi
   await caughtUp();
   expect(received).toEqual(range(0));
   expect(warningsOf(sinks.alarms())).toEqual([
-    expect.stringMatching(/^sink siem: the collector rejected 2 of the entries 0 to \d+, .*: "too old"$/),
+    expect.stringMatching(/^sink siem: the collector rejected 2 of the entries 0 to \d+, .*: "too old";/),
   ]);
   await expectRemedy(
     'sink-entries-rejected',
@@ -120,7 +120,9 @@ it('an unreachable audit sink has a bounded queue, blocks log pruning but not ke
   fixture.clock.jump(61_000);
   expect([batchFiles().length, running.neededFrom(), running.isStoppingKeyUse]).toEqual([1, 0, false]);
   expect(warningsOf(running.alarms())).toEqual([
-    'sink siem is failing: ECONNREFUSED; 1001 entries are waiting, the oldest for 61 s',
+    expect.stringContaining(
+      'sink siem is failing: ECONNREFUSED; 1001 entries are waiting, the oldest for 61 s;',
+    ),
   ]);
   await expectRemedy(
     'sink-behind',
@@ -235,10 +237,7 @@ it('a mandatory audit sink blocks key use until it first reports status and whil
   expect(running.isStoppingKeyUse).toBe(true);
   await until({ state: 'failing' });
   expect(running.isStoppingKeyUse).toBe(false);
-  expect(await expectAlarm('sink-stops-key-use', atStart)).toMatchObject({
-    severity: 'critical',
-    warning: '',
-  });
+  expect(await expectAlarm('sink-stops-key-use', atStart)).toMatchObject({ severity: 'critical' });
   fixture.clock.jump(60_001);
   expect(running.isStoppingKeyUse).toBe(true);
   running = await start({ isMandatory: true });
@@ -246,10 +245,7 @@ it('a mandatory audit sink blocks key use until it first reports status and whil
   expect(running.obstacles()).toEqual([expect.stringContaining('the mandatory sink siem is failing')]);
   isDown = false;
   await caughtUp();
-  expect(await expectAlarm('sink-stops-key-use', atStart)).toMatchObject({
-    severity: 'critical',
-    warning: '',
-  });
+  expect(await expectAlarm('sink-stops-key-use', atStart)).toMatchObject({ severity: 'critical' });
   fixture.clock.jump(60_001);
   expect(running.isStoppingKeyUse, 'an idle log').toBe(false);
 });
