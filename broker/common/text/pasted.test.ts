@@ -3,7 +3,7 @@ import { expect, it } from 'vitest';
 import { jsonMistake, withYamlMistake } from './pasted.ts';
 
 it.each([
-  ['{“secret”: 1}', 'line 1 has a curly quote (U+201C)'],
+  ['{“secret”: 1}', 'it has a curly quote (U+201C)'],
   ['{"secret”: "b"}', 'a curly quote (U+201D)'],
   ['{"a": "secret”}', 'a curly quote (U+201D)'],
   ['{\n\u00a0"secret": 1}', 'line 2 has a non-breaking or other special space (U+00A0)'],

@@ -40,6 +40,8 @@ export function jsonMistake(text: string): string | undefined {
   const [token] = found;
   const cause = token === '"' ? brokenString(text, found.index) : causeOf(token);
   if (cause === undefined) return undefined;
+  // A single line may be a record of a file, which has another number.
+  if (!text.trimEnd().includes('\n')) return `it has ${cause}`;
   return `line ${text.slice(0, found.index).split('\n').length} has ${cause}`;
 }
 

@@ -62,7 +62,7 @@ describe('strict JSON', () => {
     ['a nested duplicate member', '[{"x":{"y":1,"y":1}}]', 'duplicate member name'],
     ['`__proto__`', '{"__proto__":{"admin":true}}', '`__proto__` cannot be'],
     ['two values', '{} {}', 'unexpected data after the value'],
-    ['a trailing comma', '{"a":1,}', 'line 1 has a comma before a closing bracket'],
+    ['a trailing comma', '{"a":1,}', 'it has a comma before a closing bracket'],
     ['a comment', '{/* */}', 'a comment'],
     ['curly quotes', '{\n“a”: 1}', 'line 2 has a curly quote (U+201C)'],
     ['a no-break space', '{"a":\u00a01}', 'space (U+00A0)'],

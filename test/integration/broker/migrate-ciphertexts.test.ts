@@ -144,7 +144,7 @@ it("`re-encrypt --records` keeps row order, binds each row's encryption context,
     ['{id', '{"id":1,"ciphertext":"!"}', ...rows].join('\n'),
     1,
   );
-  expect(err).toMatch(/line 1: .*not JSON\nline 2: .*ciphertext.*\n40 re-encrypted/);
+  expect(err).toMatch(/line 1: .*not JSON: it has .*\nline 2: .*ciphertext.*\n40 re-encrypted/);
   const migrated = out
     .trim()
     .split('\n')

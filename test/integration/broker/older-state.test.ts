@@ -105,7 +105,9 @@ describe('restoring an older state database', () => {
     await untilStatus(again, ({ tokens }) => tokens.every(({ state }) => state === 'ready'));
     expect(await entries(again, { kind: 'log', operation: 'state.replay' })).toHaveLength(1);
     // Only an orderly restart shows that an operator has reviewed the recovery, so the warning outlasts a crash.
-    expect((await status(again)).alarms).toContainEqual(expect.objectContaining({ summary }));
+    expect((await status(again)).alarms).toContainEqual(
+      expect.objectContaining({ summary: `in an earlier run of the broker: ${summary}` }),
+    );
     again.close();
     await instance.end('SIGTERM');
     instance = await instance.serveAgain();

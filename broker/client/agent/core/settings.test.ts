@@ -53,7 +53,7 @@ test.each([
   ['target: a\ntarget: b', [], 'duplicate key at line 2'],
   ['- a', [], 'must be a mapping'],
   ['', ['--evidence', '{'], 'evidence must be a JSON object'],
-  ['', ['--evidence', '{“from”: 1}'], 'line 1 has a curly quote'],
+  ['', ['--evidence', '{“from”: 1}'], 'it has a curly quote'],
   ['target:\u00a0a', [], 'U+00A0'],
   ['target:\u00a0a\nreason: b', [], 'U+00A0'],
   ['', ['--nothing'], "Unknown option '--nothing'"],
