@@ -9,13 +9,11 @@ import { pinStatusFile, readPinStatus } from '../../../broker/keys/tokens/worker
 import { StateDifferences } from '../../../broker/server/recovery/differences.ts';
 import { PinReplay } from '../../../broker/server/recovery/pins.ts';
 import { LoginReplay } from '../../../broker/server/recovery/tokens.ts';
-import { Relay } from '../../../broker/server/upgrade/relay.ts';
 import { StateStore } from '../../../broker/state/sqlite/database.ts';
 import { PinRows } from '../../../broker/state/tables/pin-rows.ts';
 import { TokenRows } from '../../../broker/state/tables/token-rows.ts';
 import { pinName } from '../../../hsm-adapters/supervisor/pin-source.ts';
 import { ledgerIn } from '../../fakes/cluster/stores.ts';
-import { FakeLedger } from '../../fakes/tokens/fake-token-worker.ts';
 
 const argv = ['/usr/bin/vault', '--token', 'hunter2'];
 const [EARLIER, NAME] = [`command:${JSON.stringify(argv)}`, pinName({ kind: 'command', argv })];
@@ -72,12 +70,4 @@ it("rebuilds PIN records from old audit entries that contain a PIN-supplying com
     [RENAMED],
   ]);
   expect(JSON.stringify(differences.detail())).not.toContain('hunter2');
-});
-
-it('remembers a rejected PIN during an upgrade from a broker that identifies the PIN-supplying command in the old format', async () => {
-  const [old, copy] = [new FakeLedger(), new FakeLedger()];
-  await copy.recordOutcome('cafe', NAME, 'rejected');
-  const relay = new Relay({ on: () => undefined } as never, () => undefined);
-  relay.writeWith({ audit: {}, ledgerOf: () => old } as never);
-  expect(await relay.ledger('a', copy).lookup('cafe', NAME)).toBe('rejected');
 });

@@ -12,7 +12,7 @@ const PYTHON_VERIFIER = join(import.meta.dirname, '../../../deploy/examples/pyth
 let instance: RunningInstance;
 const offline = (line: string) => typeIn(instance.directory, line.split(' '));
 const type = (line: string) => offline(`${line} --instance ${instance.directory}`);
-const sign = (key: string) => `sign ${key} release.txt --algorithm ES256 --encoding base64 --as payments`;
+const sign = (key: string) => `sign ${key} release.txt --algorithm ES256 --out release.sig --as payments`;
 const create = (key: string) => `keys create ${key} --purpose sign --algorithm ES256`;
 const ask = async (line: string) => JSON.parse((await type(`${line} --json`)).err).error.approval;
 const approve = async (id: string, as: string) =>

@@ -33,7 +33,7 @@ const withKeyLists = (text) =>
 
 async function gate({ proof = proofWith({}), trust = stringify(TRUST) }) {
   using directory = mkdtempDisposableSync(join(tmpdir(), 'gate-limits-'));
-  const files = { app: 'a release', 'app.sig': 'x', 'app.proof': proof, 'trust.yaml': trust };
+  const files = { app: 'a release', 'app.sig': Buffer.alloc(64, 1), 'app.proof': proof, 'trust.yaml': trust };
   for (const [name, content] of Object.entries(files)) writeFileSync(join(directory.path, name), content);
   const words = [
     '--max-old-space-size=256',

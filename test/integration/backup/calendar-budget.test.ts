@@ -34,7 +34,7 @@ it('a bridged month serves what remains, with no warning and no posture failure'
   await editYaml(instance, (yaml) => yaml.setIn(['audit', 'origin'], /^origin: +(\S+)/m.exec(report)[1]));
   instance = await serveInstance({ parent: join(directory, '..'), directory });
 
-  const [, end] = /count was lost: wait until (\S+);/.exec(await lastmile('status --json'));
+  const [, end] = /count was lost; [^"]*wait until (\S+) /.exec(await lastmile('status --json'));
   const bridged = rule(`id: releases, not-before: "${end}"`, 1000) + rule(`id: rest, not-after: "${end}"`, 1);
   const policy = join(directory, 'policy.yaml');
   writeFileSync(policy, readFileSync(policy, 'utf8').replace(original, bridged));

@@ -13,7 +13,7 @@ import { type Receiver, startReceiver } from '../egress/receiver.ts';
 let instance: RunningInstance;
 let chat: Receiver;
 const type = (line: string) =>
-  typeIn(instance.directory, [...line.split(' '), '--instance', instance.directory]);
+  typeIn(instance.directory, line.split(' '), '', { LASTMILE_INSTANCE: instance.directory });
 const sign = (key: string, flags = '') =>
   type(`sign ${key} fix --algorithm ES256 --as payments --json ${flags}`.trim());
 const errorOf = async (key: string, flags = '') => JSON.parse((await sign(key, flags)).err).error;
