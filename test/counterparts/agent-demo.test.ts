@@ -14,8 +14,9 @@ const demo = (PATH: string) =>
 function pathWithout(...tools) {
   const folder = mkdtempSync(join(tmpdir(), 'lastmile-path-'));
   onTestFinished(() => rmSync(folder, { recursive: true }));
+  symlinkSync(process.execPath, join(folder, 'node'));
   for (const name of readdirSync('/usr/bin'))
-    if (!tools.includes(name)) symlinkSync(join('/usr/bin', name), join(folder, name));
+    if (!['node', ...tools].includes(name)) symlinkSync(join('/usr/bin', name), join(folder, name));
   return folder;
 }
 
