@@ -34,6 +34,8 @@ const ENTRY = {
 const AGENT = 'client/agent/';
 /** No workload can call these services, and they would be a fifth of the package. */
 const OMITTED_PROTOS = ['admin.proto', 'audit.proto'];
+/** It has only ES modules, which Jest cannot `require`. npm installs the other libraries. */
+const BUNDLED = '@exodus/bytes';
 const JAVASCRIPT = ['--declaration', 'false', '--removeComments', '--noCheck'];
 
 const destination = resolve(process.argv[2] ?? ROOT);
@@ -65,7 +67,9 @@ try {
   for (const name of OMITTED_PROTOS) rmSync(join(stage, 'proto/lastmile/v1', name));
   for (const file of ['README.md', 'package.json'])
     cpSync(join(ROOT, 'broker/client', file), join(stage, file));
-  cpSync(join(ROOT, 'LICENSE'), join(stage, 'LICENSE'));
+  const licenceIn = (folder: string): string => readFileSync(join(ROOT, folder, 'LICENSE'), 'utf8');
+  const notice = `This package contains a part of ${BUNDLED}:\n\n${licenceIn(`node_modules/${BUNDLED}`)}`;
+  writeFileSync(join(stage, 'LICENSE'), `${licenceIn('.')}\n${notice}`);
   const manifest = JSON.parse(readFileSync(join(stage, 'package.json'), 'utf8')) as Record<string, unknown>;
   manifest['type'] = 'commonjs';
   // For resolvers that ignore `exports`, such as TypeScript's in older CommonJS projects.
@@ -74,8 +78,7 @@ try {
   manifest['exports'] = { '.': { types: `./${ENTRY.types}`, default: `./${ENTRY.code}` } };
   manifest['bin'] = { 'lastmile-agent': ENTRY.agent, 'lastmile-gpg': ENTRY.gpg };
   writeFileSync(join(stage, 'package.json'), `${JSON.stringify(manifest, null, 2)}\n`);
-  // The client bundles no library: npm installs its dependencies.
-  writeSbom(ROOT, [], stage);
+  writeSbom(ROOT, [`node_modules/${BUNDLED}`], stage);
   // The archive records modes, and those of copied files depend on the clone's umask.
   execFileSync('chmod', ['-R', 'u=rwX,go=rX', stage]);
   mkdirSync(destination, { recursive: true });
@@ -97,7 +100,7 @@ function compile(outDir: string, options: readonly string[]): void {
 
 /**
  * Joins the SDK's modules into a few CommonJS files, which load sooner and are smaller than a hundred.
- * The modules that the agent imports keep their paths and exports. Libraries stay outside.
+ * The modules that the agent imports keep their paths and exports. Libraries stay outside, except `BUNDLED`.
  */
 async function bundleSdk(agentFiles: readonly string[]): Promise<OutputChunk[]> {
   const shared = agentFiles.flatMap(importsOf).filter((file) => !file.startsWith(AGENT));
@@ -105,7 +108,10 @@ async function bundleSdk(agentFiles: readonly string[]): Promise<OutputChunk[]> 
     cwd: stage,
     input: Object.fromEntries([ENTRY.code, ...shared].map((file) => [file.replace(/\.js$/, ''), file])),
     platform: 'node',
-    external: (id, importer, isResolved) => importer !== undefined && !isResolved && !id.startsWith('.'),
+    external: (id, importer, isResolved) => importer !== undefined && !isResolved && isLibrary(id),
+    resolve: { modules: [join(ROOT, 'node_modules')] },
+    // Its decoders run code when they load, and the SDK uses none of them.
+    treeshake: { moduleSideEffects: (id) => !id.includes(BUNDLED) },
     preserveEntrySignatures: 'allow-extension',
     logLevel: 'warn',
     write: false,
@@ -118,6 +124,10 @@ async function bundleSdk(agentFiles: readonly string[]): Promise<OutputChunk[]> 
     },
   });
   return output.filter((file) => file.type === 'chunk');
+}
+
+function isLibrary(specifier: string): boolean {
+  return !specifier.startsWith('.') && !specifier.startsWith(BUNDLED);
 }
 
 /** Replaces a module that reads .proto files, which a bundler would leave behind. */
