@@ -159,7 +159,10 @@ it('lists the reconciliation findings about the key and its tokens, with their a
   expect(JSON.parse(await done(`keys dossier ${KEY} --json`))).toMatchObject({
     verdict: 'concerns',
     findings: [
-      { text: expect.stringContaining(`direct HSM access: ${KEY}@1 on token ${name}: 3 calls`), acknowledged },
+      {
+        text: expect.stringContaining(`direct HSM access: ${KEY}@1 on token ${name}: 3 calls`),
+        acknowledged,
+      },
       { text: expect.stringContaining(`direct HSM access: token ${name}: 3 calls`), acknowledged },
     ],
   });
