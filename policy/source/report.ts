@@ -48,6 +48,15 @@ export class Report {
     if (found.length < MAX_ISSUES) found.push(this.#source.issueWithin(path, offset, message));
   }
 
+  /**
+   * Reports a finding: an error that a stored policy may have, so it is tolerated in an active policy.
+   * @param id names the kind of finding and the ids that it concerns, and has no position, so that edits elsewhere keep it
+   */
+  refuseIfNew(id: readonly string[], path: YamlPath, message: string): void {
+    const found = this.#isActive ? this.tolerated : this.issues;
+    if (id.length > 0 && found.length < MAX_ISSUES) found.push(this.#source.issue(path, message));
+  }
+
   /** Each field has its own maximum, so that many unknown workloads cannot hide a warning about a quorum. */
   warn(path: YamlPath, message: string): void {
     const field = `${path[0]} ${path[2]}`;
