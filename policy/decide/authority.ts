@@ -123,7 +123,9 @@ function matchesAny(patterns: readonly Pattern[], segments: readonly string[]): 
 function ruleJson(rule: LoadedRule): object {
   const { id, effect, workloads, keys, operations, deniesAll, algorithms, dynamic, ...others } = rule;
   // `dormant-after` acts through a freeze, and freezes are checked each time an approval is used.
-  const { index: _index, otherRegions, dormantAfterMs: _frozen, freshnessMs, ...rest } = others;
+  const { index: _index, otherRegions, dormantAfterMs: _frozen, freshnessMs, ...more } = others;
+  // `alternatives` changes nothing that this rule allows.
+  const { alternatives: _otherRules, ...rest } = more;
   rest satisfies Record<string, never>;
   return {
     id,

@@ -13,7 +13,7 @@ import { readSources } from '../rule/read-sources.ts';
 import { areWindowsWithin } from '../rule/window-sets.ts';
 import type { Window } from '../rule/windows.ts';
 import { ROLE_METHODS, roleMethodMatches } from '../schema/vocabulary.ts';
-import { fewerNetworks } from '../terms/direction.ts';
+import { fewer, fewerNetworks } from '../terms/direction.ts';
 import { expressionsOf } from '../terms/expressions.ts';
 import { RESTRICTING_FIELDS, STATIC_FIELDS } from '../terms/rule-terms.ts';
 import { listOf } from './diff-parts.ts';
@@ -127,6 +127,7 @@ function isStricter(field: string, before: unknown, after: unknown): boolean {
   if (field === 'networks') {
     return after !== undefined && fewerNetworks(before as string[], after as string[]).length === 0;
   }
+  if (field === 'alternatives') return fewer(before as string[], after as string[] | undefined).length === 0;
   if (field !== 'limits') return false;
   // A counter's id covers every field except `max`, so changing any other field resets the count.
   const next = listOf(after);

@@ -12,7 +12,7 @@ export class RuleCompactor {
 
   compact(rule: LoadedRule): LoadedRule {
     const { index, id, effect, workloads, keys, operations, algorithms, ...more } = rule;
-    const { dormantAfterMs, freshnessMs, otherRegions, dynamic, deniesAll, ...rest } = more;
+    const { dormantAfterMs, freshnessMs, otherRegions, dynamic, deniesAll, alternatives, ...rest } = more;
     rest satisfies Record<string, never>;
     return {
       index,
@@ -27,6 +27,7 @@ export class RuleCompactor {
       freshnessMs,
       dynamic: dynamic && this.#dynamic(dynamic),
       ...(deniesAll && { deniesAll }),
+      ...(alternatives && { alternatives }),
     };
   }
 

@@ -30,6 +30,8 @@ export interface LoadedRule {
   readonly freshnessMs?: number | undefined;
   /** The broker uses this to select a token. Decisions do not read it. */
   readonly otherRegions?: readonly string[] | undefined;
+  /** The ids of the rules that may serve this rule's requests on easier terms, sorted. */
+  readonly alternatives?: readonly string[];
   /** Undefined if the rule has no dynamic terms, which is the common case. */
   readonly dynamic: DynamicParts | undefined;
 }
@@ -84,6 +86,7 @@ function loadExpanded(rule: RuleDocument, index: number, context: RuleContext): 
     otherRegions: rule['other-regions'] && [...new Set(rule['other-regions'])].sort(),
     dormantAfterMs: loadDormancy(rule, [...path, 'dormant-after'], report),
     freshnessMs: loadFreshness(rule, [...path, 'freshness'], report),
+    ...(rule.alternatives && { alternatives: [...new Set(rule.alternatives)].sort() }),
   };
   if (rule.effect === 'deny' && loaded.otherRegions !== undefined)
     report.refuseAtKey([...path, 'other-regions'], 'a deny rule cannot have `other-regions`');

@@ -22,6 +22,7 @@ import { loadNamedLimits } from '../terms/load-limit.ts';
 import { loadDates } from '../terms/load-schedule.ts';
 import type { RuleContext } from '../terms/term.ts';
 import { groupsField } from '../terms/written-seats.ts';
+import { checkAlternatives } from './check-alternatives.ts';
 import { checkGuessLimits } from './check-guess-limits.ts';
 import { checkRunClaims } from './check-run-claims.ts';
 import { RuleCompactor } from './compact-rules.ts';
@@ -186,6 +187,7 @@ export function loadComposed(composed: ComposedPolicy, options: PolicyOptions = 
     checkScopes(operators, report);
     checkSeparation(roles, rules, report);
     if (options.peoplePrefix !== undefined) checkPeople(document, options.peoplePrefix, report);
+    checkAlternatives(document.rules, rules, tenantOf, report);
     checkDryRunOverlap(rules, report);
     checkGuessLimits(keys, rules, report);
     checkRunClaims(rules, approvers, options.evidenceSources, report);

@@ -367,6 +367,13 @@ export const rule = z.strictObject({
     .optional()
     .describe('Checks against signing history, for replay protection. Only for typed signing.'),
   quorum: quorum.optional(),
+  alternatives: z
+    .array(id)
+    .min(1)
+    .optional()
+    .describe(
+      "The ids of allow rules that may serve this rule's requests without its quorum, limits, guards or windows. A rule of the platform may name a tenant's rule.",
+    ),
   emergency: z
     .literal(true)
     .optional()

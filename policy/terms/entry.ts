@@ -55,6 +55,7 @@ interface Roles {
   'dormant-after': Setting;
   freshness: Setting;
   'other-regions': Setting;
+  alternatives: Setting;
 }
 
 type EntryOf<Field extends string> = Field extends keyof Roles ? Roles[Field] : TermEntry<Field>;
@@ -69,7 +70,7 @@ interface Selector {
   readonly role: 'selector';
 }
 
-/** Depends on the broker's state and not on the request. It is a field of `LoadedRule`. */
+/** Depends on the broker's state or on other rules, and not on the request. It is a field of `LoadedRule`. */
 interface Setting extends Restriction {
   readonly role: 'setting';
 }

@@ -76,6 +76,7 @@ export const RULE_FIELDS = {
     keepsState: false,
     direction: () => narrower((wide) => wide === ANY_REGION),
   },
+  alternatives: { role: 'setting', addingRestricts: false, keepsState: false, direction: () => fewer },
   windows: { term: SCHEDULE, addingRestricts: true, keepsState: false, direction: () => addedOr(openLess) },
   'not-before': { term: SCHEDULE, addingRestricts: true, keepsState: false, direction: () => addedOr(later) },
   'not-after': {

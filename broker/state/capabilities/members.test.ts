@@ -1,4 +1,5 @@
 import { expect, it } from 'vitest';
+import { loadPolicy } from '../../../policy/load/load.ts';
 import { addCapability } from '../../../test/fakes/cluster/example-capability.ts';
 import { MemoryCluster, once } from '../../../test/fakes/cluster/memory-cluster.ts';
 import { announceCapabilities, introducedTerms, membersWithout, requireCapability } from './members.ts';
@@ -35,9 +36,11 @@ it.each([
 it('a policy introduces only the terms that the active one lacks', () => {
   using _term = addCapability('term', { inPolicy: ({ hasTerm }) => hasTerm });
   using _mark = addCapability('mark');
-  expect(introducedTerms({ hasTerm: false }, { hasTerm: true })).toEqual(['term']);
-  expect(introducedTerms({ hasTerm: true }, { hasTerm: true })).toEqual([]);
-  expect(introducedTerms({ hasTerm: true }, { hasTerm: false })).toEqual([]);
+  const without = loadPolicy(new TextEncoder().encode('version: 1'));
+  const withTerm = { ...without, hasTerm: true };
+  expect(introducedTerms(without, withTerm)).toEqual(['term']);
+  expect(introducedTerms(withTerm, withTerm)).toEqual([]);
+  expect(introducedTerms(withTerm, without)).toEqual([]);
 });
 
 it('allows a capability once every member has announced it', async () => {

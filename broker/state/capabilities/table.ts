@@ -7,7 +7,13 @@ import type { LoadedPolicy } from '../../../policy/load/load.ts';
 import type { CapabilityWithTable } from '../sqlite/first-use-tables.ts';
 import type { CapabilityRow, RowWithTable } from './row.ts';
 
-const TABLE = {} satisfies Record<string, CapabilityRow> & Record<CapabilityWithTable, RowWithTable>;
+const TABLE = {
+  alternatives: {
+    neededBy: 'every member',
+    inPolicy: ({ rules }) => rules.some(({ alternatives }) => alternatives !== undefined),
+    rollback: 'stores nothing',
+  },
+} satisfies Record<string, CapabilityRow> & Record<CapabilityWithTable, RowWithTable>;
 
 /**
  * The rows of the previous release, which looks for these names in heartbeats and offers. When a new version starts,

@@ -276,6 +276,16 @@ const CASES = [
           ],
         },
       ],
+      alternatives: [
+        undefined,
+        ['other'],
+        {
+          rules: [
+            { ...RULE, windows: [WINDOW] },
+            { ...RULE, id: 'other', keys: ['other/k'] },
+          ],
+        },
+      ],
       freshness: ['1s', '1m'],
       'other-regions': [['eu'], ['*']],
       when: ['request.encryption.customer == "acme"', undefined, doing('decrypt')],
