@@ -11,7 +11,7 @@ export class RuleCompactor {
   readonly #objects = new Map<string, unknown>();
 
   compact(rule: LoadedRule): LoadedRule {
-    const { index, id, effect, workloads, keys, operations, algorithms, ...more } = rule;
+    const { index, id, effect, workloads, keys, operations, exceptOperations, algorithms, ...more } = rule;
     const { dormantAfterMs, freshnessMs, otherRegions, dynamic, deniesAll, alternatives, ...rest } = more;
     rest satisfies Record<string, never>;
     return {
@@ -26,6 +26,7 @@ export class RuleCompactor {
       dormantAfterMs,
       freshnessMs,
       dynamic: dynamic && this.#dynamic(dynamic),
+      ...(exceptOperations && { exceptOperations }),
       ...(deniesAll && { deniesAll }),
       ...(alternatives && { alternatives }),
     };

@@ -10,6 +10,7 @@ import type { YamlPath } from '../source/source.ts';
 import { quoteSource } from '../source/source-issue.ts';
 import { loadTerms } from '../terms/rule-terms.ts';
 import type { DynamicParts, RuleContext } from '../terms/term.ts';
+import { loadExceptOperations } from './except-operations.ts';
 import { loadDormancy, loadFreshness } from './load-schedule.ts';
 
 /** A validated rule, as plain data that can cross threads. Expressions are source text that is known to compile. */
@@ -22,6 +23,8 @@ export interface LoadedRule {
   readonly operations: readonly Operation[];
   /** Set for `operations: [all]`. `operations` then lists those that this release has. */
   readonly deniesAll?: true;
+  /** The operations that a deny rule deliberately leaves open. Decisions do not read it. */
+  readonly exceptOperations?: readonly Operation[] | undefined;
   /** Undefined matches every algorithm. */
   readonly algorithms: readonly string[] | undefined;
   /** The broker freezes the rule after it has been unused for this long. Decisions do not read it. */
@@ -81,6 +84,7 @@ function loadExpanded(rule: RuleDocument, index: number, context: RuleContext): 
     workloads: loadPatterns(rule.workloads, parseSpiffeIdPattern, [...path, 'workloads'], report),
     keys: loadPatterns(rule.keys ?? [], parseKeyPattern, [...path, 'keys'], report),
     operations: OPERATIONS.filter((operation) => rule.operations.includes(operation)),
+    exceptOperations: loadExceptOperations(rule, path, report),
     algorithms:
       rule.algorithms === undefined ? undefined : [...new Set(rule.algorithms.map(canonicalAlgorithmName))],
     otherRegions: rule['other-regions'] && [...new Set(rule['other-regions'])].sort(),

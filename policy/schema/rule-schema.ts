@@ -275,6 +275,14 @@ export const rule = z.strictObject({
     .describe(
       'The operations that the rule matches. `random` uses no key and needs a separate rule. In a deny rule, `[all]` matches every operation that uses a key, including future ones.',
     ),
+  'except-operations': z
+    .array(z.enum(OPERATIONS))
+    .min(1)
+    .max(OPERATIONS.length)
+    .optional()
+    .describe(
+      'In a deny rule, the operations that it deliberately leaves open, such as `sign-jwt` beside a denied `sign`. It changes no decision.',
+    ),
   algorithms: z
     .array(z.enum([...ALGORITHMS, 'EdDSA']))
     .min(1)

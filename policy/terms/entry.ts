@@ -47,6 +47,7 @@ interface Roles {
   id: Label;
   owner: Label;
   description: Label;
+  'except-operations': Label;
   effect: Selector;
   workloads: Selector;
   keys: Selector;

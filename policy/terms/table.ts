@@ -58,6 +58,7 @@ export const RULE_FIELDS = {
   id: { role: 'label', direction: ({ irrelevant }) => irrelevant },
   owner: { role: 'label', direction: ({ irrelevant }) => irrelevant },
   description: { role: 'label', direction: ({ irrelevant }) => irrelevant },
+  'except-operations': { role: 'label', direction: ({ irrelevant }) => irrelevant },
   effect: { role: 'selector', direction: ({ withDefault }) => withDefault('allow', unchanged) },
   workloads: { role: 'selector', direction: () => fewerWorkloads },
   keys: { role: 'selector', direction: () => fewerKeys },

@@ -8,6 +8,11 @@ import type { CapabilityWithTable } from '../sqlite/first-use-tables.ts';
 import type { CapabilityRow, RowWithTable } from './row.ts';
 
 const TABLE = {
+  'except-operations': {
+    neededBy: 'every member',
+    inPolicy: ({ rules }) => rules.some(({ exceptOperations }) => exceptOperations !== undefined),
+    rollback: 'stores nothing',
+  },
   alternatives: {
     neededBy: 'every member',
     inPolicy: ({ rules }) => rules.some(({ alternatives }) => alternatives !== undefined),
