@@ -312,6 +312,8 @@ export interface PolicySet extends ApprovalPolicy {
    * False if `networks` keep the workload from doing anything from `address`, which is empty if unknown: every allow
    * rule excludes the address, or deny rules cover all that the others grant. A deny rule with `when` or `windows` leaves
    * some requests, and does not count. True for an ID without allow rules. Roles and approvers are not considered.
+   * If all allow rules that name the workload exactly have `networks`, only those count. Beside an enforced allow rule, a
+   * dry run does not count.
    */
   worksFrom(spiffeId: string, address: string, now: number): boolean;
   decideMethod(query: MethodQuery): MethodDecision;

@@ -281,7 +281,7 @@ class CompiledPolicy implements PolicySet {
     const mine = this.#identity(spiffeId);
     if (mine === undefined || !this.#hasNetworks(mine)) return true;
     const rules = [...mine].map((index) => this.#table.rule(index));
-    return worksFrom(rules, address, now);
+    return worksFrom(rules, spiffeId, address, now);
   }
 
   #hasNetworks(rules: ReadonlySet<number>): boolean {

@@ -47,23 +47,37 @@ export class OtherAddresses {
   }
 }
 
-/** See `PolicySet.worksFrom`. `rules` are all allow and deny rules of one workload. */
-export function worksFrom(rules: readonly CompiledRule[], address: string, now: number): boolean {
-  const allows = rules.filter(({ effect }) => effect === 'allow');
-  if (allows.length === 0 || !rules.some(hasNetworks)) return true;
+/** See `PolicySet.worksFrom`. `rules` are all allow and deny rules of the workload. */
+export function worksFrom(
+  rules: readonly CompiledRule[],
+  spiffeId: string,
+  address: string,
+  now: number,
+): boolean {
+  // A dry run neither ties a workload nor frees it.
+  const enforced = rules.filter((rule) => rule.effect === 'allow' && !isDryRun(rule, now));
   const denies = rules.filter((rule) => isStandingDenial(rule, now));
   const everywhere = denies.filter((deny) => !hasNetworks(deny));
   const here = denies.filter(
     ({ dynamic }) => dynamic?.networks !== undefined && dynamic.networks.has(address) !== false,
   );
 
-  const anyGrant = (test: (grant: Grant) => boolean): boolean =>
-    allows.some((rule) => grantsOf(rule).some(test));
-  const isHere = (grant: Grant): boolean => admits(grant.rule, address, now) && !isDenied(grant, here);
   const isUsable = (grant: Grant): boolean => !hasExpired(grant.rule, now) && !isDenied(grant, everywhere);
-  // A workload that can do nothing at present keeps its place, and gains no other.
-  if (!anyGrant(isUsable)) return anyGrant(isHere);
-  return anyGrant((grant) => isHere(grant) && isUsable(grant));
+  const presentGrants = (allows: readonly CompiledRule[]): Grant[] => {
+    const grants = allows.flatMap(grantsOf);
+    // A workload that can do nothing at present keeps its place, and gains no other.
+    return grants.some(isUsable) ? grants.filter(isUsable) : grants;
+  };
+  const isHere = (grant: Grant): boolean => admits(grant.rule, address, now) && !isDenied(grant, here);
+
+  const own = presentGrants(enforced.filter((rule) => namesExactly(rule, spiffeId)));
+  if (own.length > 0 && own.every(({ rule }) => hasNetworks(rule))) return own.some(isHere);
+  const allows = enforced.length > 0 ? enforced : rules.filter(({ effect }) => effect === 'allow');
+  return allows.length === 0 || presentGrants(allows).some(isHere);
+}
+
+export function namesExactly({ workloads }: Pick<CompiledRule, 'workloads'>, spiffeId: string): boolean {
+  return workloads.some(({ exact, text }) => exact && text === spiffeId);
 }
 
 function hasNetworks({ dynamic }: CompiledRule): boolean {
@@ -74,11 +88,14 @@ function hasExpired({ dynamic }: CompiledRule, now: number): boolean {
   return (dynamic?.schedule.notAfter ?? Number.POSITIVE_INFINITY) <= now;
 }
 
-function admits({ dynamic }: CompiledRule, address: string, now: number): boolean {
-  if (dynamic?.networks === undefined) return true;
-  const dryRunLeftMs = (dynamic.observeUntil ?? now) - now;
-  if (dryRunLeftMs > 0 && dryRunLeftMs <= MAX_DRY_RUN_MS) return true;
-  return dynamic.networks.has(address) === true;
+function isDryRun({ dynamic }: CompiledRule, now: number): boolean {
+  const leftMs = (dynamic?.observeUntil ?? now) - now;
+  return leftMs > 0 && leftMs <= MAX_DRY_RUN_MS;
+}
+
+function admits(rule: CompiledRule, address: string, now: number): boolean {
+  const networks = rule.dynamic?.networks;
+  return networks === undefined || isDryRun(rule, now) || networks.has(address) === true;
 }
 
 /** True for an active deny rule that no time of day and no content of a request escapes. */

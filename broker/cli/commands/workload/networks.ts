@@ -1,5 +1,6 @@
 /** Decides the `networks` of the rule that `workload add` writes. */
 
+import { namesExactly } from '../../../../policy/decide/place.ts';
 import type { LoadedPolicy } from '../../../../policy/load/load.ts';
 import { NetworkSet } from '../../../../policy/names/network.ts';
 import { matchesPattern } from '../../../../policy/rule/pattern.ts';
@@ -46,10 +47,9 @@ export function untiedWarnings(
   const segments = spiffeId.split('/').slice(2);
   const untied = rules
     .filter(({ effect, dynamic }) => effect === 'allow' && dynamic?.networks === undefined)
-    .filter(({ workloads }) => workloads.some((pattern) => matchesPattern(pattern, segments)))
-    .map(({ id }) => id);
+    .filter(({ workloads }) => workloads.some((pattern) => matchesPattern(pattern, segments)));
   if (untied.length === 0) return [];
-  return [
-    `the workload still works, and can renew its certificate, from any address: add \`networks\` to ${someOf(untied)}`,
-  ];
+  const renews = untied.some((one) => namesExactly(one, spiffeId) && one.dynamic?.observeUntil === undefined);
+  const what = renews ? 'still works, and can renew its certificate,' : 'still works';
+  return [`the workload ${what} from any address: add \`networks\` to ${someOf(untied.map(({ id }) => id))}`];
 }
