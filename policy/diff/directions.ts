@@ -3,7 +3,7 @@
  * policy's schema, so a new field does not compile without an entry. A rule's fields are in `terms/table.ts`.
  */
 
-import { isForServers, UNSUITED_KEY_TYPES } from '../rule/certificate-purposes.ts';
+import { isForServers, limitsSingleLabels, UNSUITED_KEY_TYPES } from '../rule/certificate-purposes.ts';
 import type { Window } from '../rule/windows.ts';
 import { DEFAULT_DURATIONS } from '../schema/defaults.ts';
 import type { WrittenPolicy } from '../schema/schema.ts';
@@ -93,6 +93,12 @@ function freesCommonName(old: Profile | undefined, next: Profile | undefined): b
   return isForServers(old?.extKeyUsage) && !isForServers(next.extKeyUsage);
 }
 
+/** Without `names.dns`, a self-signed certificate may have any single label as its CN. */
+function freesSingleLabel(old: Profile | undefined, next: Profile | undefined): boolean {
+  if (old === undefined || next === undefined) return false;
+  return limitsSingleLabels(old) && !limitsSingleLabels({ ...old, names: next.names });
+}
+
 const PROFILE: Direction<Profile> = removedOr((old, next) =>
   fields<Profile>({
     id: unchanged,
@@ -106,7 +112,12 @@ const PROFILE: Direction<Profile> = removedOr((old, next) =>
       CN: unchanged,
       serialNumber: unchanged,
     }),
-    names: fields({ dns: fewerHosts, uri: fewer, email: fewer, ip: fewer }),
+    names: fields({
+      dns: freesSingleLabel(old, next) ? unchanged : fewerHosts,
+      uri: fewer,
+      email: fewer,
+      ip: fewer,
+    }),
     wildcards: turnedOff,
     validity: fields({ max: lower, default: irrelevant, backdate: removedOr(lower) }),
     keyUsage: fewerKeyUsages,

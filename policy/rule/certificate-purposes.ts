@@ -29,3 +29,20 @@ export const UNSUITED_KEY_TYPES: ReadonlyMap<string, (type: string) => boolean> 
 export function isForServers(extKeyUsage: readonly string[] = []): boolean {
   return extKeyUsage.length === 0 || extKeyUsage.some((purpose) => SERVER_AUTH.has(purpose));
 }
+
+/** The fields that a written profile shares with a loaded one. */
+interface ProfileKind {
+  readonly issuer: string;
+  readonly subject?: { readonly CN?: string | undefined } | undefined;
+  readonly names?: { readonly dns?: readonly string[] | undefined } | undefined;
+  readonly extKeyUsage?: readonly string[] | undefined;
+  readonly ca?: object | undefined;
+}
+
+/** True if a CN of one label, such as `vault`, counts as a host in the profile's certificates for servers. */
+export function limitsSingleLabels({ issuer, subject, names, extKeyUsage, ca }: ProfileKind): boolean {
+  // The policy's author chose a fixed CN, and the holder of a CA can certify any host anyway.
+  if (subject?.CN?.includes('*') !== true || ca !== undefined) return false;
+  // Only a client that installs a self-signed certificate trusts it, so it counts only if it is meant for hosts.
+  return issuer !== 'self' || extKeyUsage !== undefined || names?.dns !== undefined;
+}

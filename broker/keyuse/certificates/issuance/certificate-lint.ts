@@ -1,16 +1,12 @@
 /** Checks the requirements that standards place on every certificate, regardless of its profile. */
 
-import { isIP } from 'node:net';
 import { parseSpiffeId } from '../../../../policy/names/spiffe-id.ts';
-import {
-  isForServers,
-  isMlDsaKeyType,
-  UNSUITED_KEY_TYPES,
-} from '../../../../policy/rule/certificate-purposes.ts';
+import { isMlDsaKeyType, UNSUITED_KEY_TYPES } from '../../../../policy/rule/certificate-purposes.ts';
 import { Failure } from '../../../common/errors/failure.ts';
 import { invalid } from '../../typed/invalid.ts';
 import { patternProblem } from './certificate-names.ts';
 import { type CertificateProfile, EXTENDED_KEY_USAGES, KEY_USAGES } from './certificate-profile.ts';
+import { checkCommonName } from './common-name.ts';
 import type { RequestedNames } from './csr.ts';
 import { type Issuer, issuersOf, pathLengthProblem } from './issuer.ts';
 import type { SubjectKey } from './subject-key.ts';
@@ -58,7 +54,8 @@ export function lintCertificate(profile: CertificateProfile, contents: Contents)
   if (subject.length === 0 && profile.issuer === 'self')
     throw invalid('a self-signed certificate needs a subject');
   if (subject.length === 0 && !hasNames) throw invalid('a certificate without subject needs a name');
-  checkCommonName(profile, contents);
+  const common = subject.find(({ type }) => type === 'CN');
+  if (common !== undefined) checkCommonName(profile, common.value, names);
   checkSpiffe(profile, names);
 }
 
@@ -106,18 +103,6 @@ function checkAuthority(profile: CertificateProfile, issuers: readonly Issuer[])
   const problems = issuers.map(({ pathLength }) => pathLengthProblem(pathLength, profile));
   const [first] = problems;
   if (first !== undefined && !problems.includes(undefined)) throw unusable(first);
-}
-
-/** Requires a host name in the CN to be among the alternative names too, because old clients still match on the CN. */
-function checkCommonName(profile: CertificateProfile, { subject, names }: Contents): void {
-  if (!isForServers(extendedKeyUsages(profile))) return;
-  const common = subject.find(({ type }) => type === 'CN')?.value;
-  if (common === undefined) return;
-  const isHost =
-    isIP(common) !== 0 || /^(?:localhost|[A-Za-z0-9*_-]+(?:\.[A-Za-z0-9*_-]+)+)\.?$/i.test(common);
-  if (isHost && !names.dns.includes(common.toLowerCase()) && !names.ip.includes(common)) {
-    throw invalid('CN of the subject is a host that is not among the names');
-  }
 }
 
 /** SPIFFE X509-SVID.md, sections 2, 4.1 and 4.3. */

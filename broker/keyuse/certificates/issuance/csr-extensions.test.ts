@@ -59,9 +59,9 @@ const constraints = (...parts: readonly Uint8Array[]): Buffer => extension('2.5.
 const identifier = (value: Uint8Array): Buffer => extension('2.5.29.14', der(0x04, value));
 const TRUE = Buffer.of(0x01, 0x01, 0xff);
 
-/** Builds a CSR for CN=x with these attributes, followed by the elements in `behind`. */
+/** Builds a CSR for CN=a service with these attributes, followed by the elements in `behind`. */
 function csr(attributes: readonly Uint8Array[] | undefined, ...behind: readonly Uint8Array[]): Buffer {
-  const subject = der(0x30, der(0x31, der(0x30, oid('2.5.4.3'), text('x'))));
+  const subject = der(0x30, der(0x31, der(0x30, oid('2.5.4.3'), text('a service'))));
   const spki = publicKey.export({ format: 'der', type: 'spki' });
   const info = der(
     0x30,
@@ -142,7 +142,7 @@ describe('CSR attributes', () => {
 
   test('accepts a CSR without an attribute list, as some tools produce', async () => {
     const leaf = await issue(fixture.root, fixture.web(), byCsr(csr(undefined)));
-    expect(leaf.subject).toContain('CN=x');
+    expect(leaf.subject).toContain('CN=a service');
   });
 });
 

@@ -25,7 +25,7 @@ const mask = (hash: string): string[] => ['-sigopt', `rsa_mgf1_md:${hash}`];
 
 function csr(...options: readonly string[]): Buffer {
   openssl(
-    ...['req', '-new', '-key', fixture.path('rsa.pem'), '-subj', '/CN=x', ...options],
+    ...['req', '-new', '-key', fixture.path('rsa.pem'), '-subj', '/CN=a service', ...options],
     ...['-outform', 'DER', '-out', fixture.path('pss.csr')],
   );
   return readFileSync(fixture.path('pss.csr'));
@@ -77,7 +77,7 @@ test('rejects a CSR with an unsupported signature algorithm, and reports its OID
 test('rejects a CSR for a PSS-only RSA key, and names the key type', () => {
   openssl('genpkey', '-algorithm', 'rsa-pss', '-out', fixture.path('rsa-pss.pem'));
   openssl(
-    ...['req', '-new', '-key', fixture.path('rsa-pss.pem'), '-subj', '/CN=x', '-outform', 'DER'],
+    ...['req', '-new', '-key', fixture.path('rsa-pss.pem'), '-subj', '/CN=a service', '-outform', 'DER'],
     ...['-out', fixture.path('rsa-pss.csr')],
   );
   expect(() => parseCsr(readFileSync(fixture.path('rsa-pss.csr')))).toThrow(

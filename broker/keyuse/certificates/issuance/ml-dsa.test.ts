@@ -24,7 +24,7 @@ afterAll(() => fixture.close());
 
 const unchanged = fixture.web({ possession: 'none' });
 const profile = { ...unchanged, mlDsaSubjects: true };
-const subject = [{ type: 'CN', value: 'api' }] as const;
+const subject = [{ type: 'CN', value: 'a service' }] as const;
 /** The last arcs of the OIDs under NIST's `sigAlgs`. */
 const ARCS = { 'ml-dsa-44': 17, 'ml-dsa-65': 18, 'ml-dsa-87': 19, 'hash-ml-dsa-65': 33 };
 const NULL = Buffer.from('0500', 'hex');

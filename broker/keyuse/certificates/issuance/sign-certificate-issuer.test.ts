@@ -41,7 +41,7 @@ describe('a CA certificate', () => {
     const leaf = await issue(
       middle,
       fixture.web({ issuer: ca.toString() }),
-      byCsr(fixture.csr('/CN=x', 'DNS:a.svc.example.org')),
+      byCsr(fixture.csr('/CN=a service', 'DNS:a.svc.example.org')),
     );
     expect(fixture.verified(leaf, fixture.rootPem, [ca])).toContain('OK');
     const below = { ...profile, id: 'below', issuer: ca.toString() };
@@ -72,7 +72,10 @@ describe('a CA certificate', () => {
 
   test('rejects keyCertSign in an end-entity profile', async () => {
     expect(
-      await fixture.refusal(fixture.web({ keyUsage: ['keyCertSign'] }), byCsr(fixture.csr('/CN=x', ''))),
+      await fixture.refusal(
+        fixture.web({ keyUsage: ['keyCertSign'] }),
+        byCsr(fixture.csr('/CN=a service', '')),
+      ),
     ).toMatchObject({
       reason: 'KEY_UNUSABLE',
     });
@@ -80,7 +83,7 @@ describe('a CA certificate', () => {
 });
 
 describe('issuer certificates', () => {
-  const applicant = (): Applicant => byCsr(fixture.csr('/CN=x', ''));
+  const applicant = (): Applicant => byCsr(fixture.csr('/CN=a service', ''));
 
   test('rejects an issuer certificate that does not match the signing key', async () => {
     expect(await fixture.refusal(fixture.web(), applicant(), { signer: typedSigner('ES256') })).toMatchObject(
@@ -185,7 +188,7 @@ describe('issuer certificates', () => {
 
 describe('selection among several issuer certificates', () => {
   const YEAR = 365 * DAY * 1000;
-  const applicant = (): Applicant => byCsr(fixture.csr('/CN=x', ''));
+  const applicant = (): Applicant => byCsr(fixture.csr('/CN=a service', ''));
   /** Creates a self-signed root that is valid for `days` from `begin`. */
   const rootFor = async (
     days: number,

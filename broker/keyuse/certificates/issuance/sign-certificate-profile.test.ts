@@ -28,30 +28,38 @@ afterAll(() => fixture.close());
 
 describe('profile enforcement', () => {
   test.each([
-    ['a name of another domain', '/CN=x', 'DNS:api.example.com'],
-    ['a name one label too deep', '/CN=x', 'DNS:a.b.svc.example.org'],
-    ['a wildcard', '/CN=x', 'DNS:*.svc.example.org'],
-    ['the bare parent domain of a `**` DNS pattern', '/CN=x', 'DNS:apps.example.org'],
-    ['an address of another network', '/CN=x', 'IP:11.0.0.1'],
-    ['an IPv6 address of another network', '/CN=x', 'IP:2001:db9::1'],
-    ['an IPv4-mapped IPv6 address', '/CN=x', 'IP:::ffff:10.0.0.1'],
-    ['another SPIFFE ID', '/CN=x', 'URI:spiffe://example.com/ns/a/sa/b'],
-    ['a SPIFFE ID with a dot segment', '/CN=x', 'URI:spiffe://example.org/ns/a/sa/../x'],
-    ['two URIs, one of them a SPIFFE ID', '/CN=x', 'URI:spiffe://example.org/ns/a/sa/b,URI:urn:example:one'],
-    ['a URI with path traversal', '/CN=x', 'URI:https://example.org/services/../admin'],
-    ['a URI with percent-encoded path traversal', '/CN=x', 'URI:https://example.org/services/%2e%2e/admin'],
-    ['a URI of another host', '/CN=x', 'URI:https://example.org.evil.example/services/a'],
-    ['an email address of another domain', '/CN=x', 'email:a@example.com'],
-    ['an email address with two domains', '/CN=x', 'email:a@evil.example@example.org'],
-    ['a registered ID', '/CN=x', 'RID:1.2.3.4'],
-    ['a subject attribute that the profile does not list', '/CN=x/L=Berlin', ''],
-    ['another organisation', '/CN=x/O=Another', ''],
-    ['a duplicate common name', '/CN=x/CN=y', ''],
-    ['an unknown subject attribute', '/CN=x/emailAddress=a@example.org', ''],
+    ['a name of another domain', '/CN=a service', 'DNS:api.example.com'],
+    ['a name one label too deep', '/CN=a service', 'DNS:a.b.svc.example.org'],
+    ['a wildcard', '/CN=a service', 'DNS:*.svc.example.org'],
+    ['the bare parent domain of a `**` DNS pattern', '/CN=a service', 'DNS:apps.example.org'],
+    ['an address of another network', '/CN=a service', 'IP:11.0.0.1'],
+    ['an IPv6 address of another network', '/CN=a service', 'IP:2001:db9::1'],
+    ['an IPv4-mapped IPv6 address', '/CN=a service', 'IP:::ffff:10.0.0.1'],
+    ['another SPIFFE ID', '/CN=a service', 'URI:spiffe://example.com/ns/a/sa/b'],
+    ['a SPIFFE ID with a dot segment', '/CN=a service', 'URI:spiffe://example.org/ns/a/sa/../x'],
+    [
+      'two URIs, one of them a SPIFFE ID',
+      '/CN=a service',
+      'URI:spiffe://example.org/ns/a/sa/b,URI:urn:example:one',
+    ],
+    ['a URI with path traversal', '/CN=a service', 'URI:https://example.org/services/../admin'],
+    [
+      'a URI with percent-encoded path traversal',
+      '/CN=a service',
+      'URI:https://example.org/services/%2e%2e/admin',
+    ],
+    ['a URI of another host', '/CN=a service', 'URI:https://example.org.evil.example/services/a'],
+    ['an email address of another domain', '/CN=a service', 'email:a@example.com'],
+    ['an email address with two domains', '/CN=a service', 'email:a@evil.example@example.org'],
+    ['a registered ID', '/CN=a service', 'RID:1.2.3.4'],
+    ['a subject attribute that the profile does not list', '/CN=a service/L=Berlin', ''],
+    ['another organisation', '/CN=a service/O=Another', ''],
+    ['a duplicate common name', '/CN=a service/CN=y', ''],
+    ['an unknown subject attribute', '/CN=a service/emailAddress=a@example.org', ''],
     ['a hostname CN that is not among the SANs', '/CN=bank.example', 'DNS:api.svc.example.org'],
-    ['a name that ends in a number', '/CN=x', 'DNS:10.0.0.1'],
-    ['a name with an underscore', '/CN=x', 'DNS:a_b.svc.example.org'],
-    ['a name with a trailing dot', '/CN=x', 'DNS:a.svc.example.org.'],
+    ['a name that ends in a number', '/CN=a service', 'DNS:10.0.0.1'],
+    ['a name with an underscore', '/CN=a service', 'DNS:a_b.svc.example.org'],
+    ['a name with a trailing dot', '/CN=a service', 'DNS:a.svc.example.org.'],
   ])('refuses to issue a certificate for a CSR with %s', async (_, subject, names) => {
     expect(await fixture.refusal(fixture.web(), byCsr(fixture.csr(subject, names)))).toMatchObject({
       reason: 'REQUEST_INVALID',
@@ -65,7 +73,7 @@ describe('profile enforcement', () => {
   ])('issues a valid certificate for CSR names that the certificate profile allows: %s', async (_, names) => {
     expect(
       fixture.verified(
-        await issue(fixture.root, fixture.web(), byCsr(fixture.csr('/CN=x', names))),
+        await issue(fixture.root, fixture.web(), byCsr(fixture.csr('/CN=a service', names))),
         fixture.rootPem,
       ),
     ).toContain('OK');
@@ -75,14 +83,14 @@ describe('profile enforcement', () => {
     const leaf = await issue(
       fixture.root,
       fixture.web({ wildcards: true }),
-      byCsr(fixture.csr('/CN=x', 'DNS:*.svc.example.org')),
+      byCsr(fixture.csr('/CN=a service', 'DNS:*.svc.example.org')),
     );
     expect(leaf.subjectAltName).toBe('DNS:*.svc.example.org');
   });
 
   test('rejects a lifetime above the maximum', async () => {
     expect(
-      await fixture.refusal(fixture.web(), byCsr(fixture.csr('/CN=x', '')), {
+      await fixture.refusal(fixture.web(), byCsr(fixture.csr('/CN=a service', '')), {
         lifetimeSeconds: 30 * DAY + 1,
       }),
     ).toMatchObject({
@@ -95,7 +103,7 @@ describe('profile enforcement', () => {
     expect((await fixture.refusal(fixture.web(), applicant)).message).toContain('requires a CSR');
     const leaf = await issue(fixture.root, fixture.web({ possession: 'none' }), {
       ...applicant,
-      subject: [{ type: 'CN', value: 'x' }],
+      subject: [{ type: 'CN', value: 'a service' }],
     });
     expect(fixture.verified(leaf, fixture.rootPem)).toContain('OK');
   });
@@ -144,7 +152,7 @@ describe('a hostname in the common name', () => {
     for (const cn of HOSTS) {
       expect(await refused(more, cn), cn).toMatchObject({
         reason: 'REQUEST_INVALID',
-        message: 'CN of the subject is a host that is not among the names',
+        message: expect.stringContaining('CN of the subject is a host that is not among the names'),
       });
     }
   });
@@ -198,8 +206,12 @@ describe('subject public key validation', () => {
 
   test('rejects an EC key for keyEncipherment', async () => {
     expect(
-      (await fixture.refusal(fixture.web({ keyUsage: ['keyEncipherment'] }), byCsr(fixture.csr('/CN=x', ''))))
-        .message,
+      (
+        await fixture.refusal(
+          fixture.web({ keyUsage: ['keyEncipherment'] }),
+          byCsr(fixture.csr('/CN=a service', '')),
+        )
+      ).message,
     ).toContain('keyEncipherment');
   });
 });

@@ -100,7 +100,7 @@ describe('a certificate for a CSR', () => {
   test("applies the profile's default lifetime and backdate", async () => {
     const later = NOW + 7200_000;
     const profile = fixture.web({ validity: { max: 30 * DAY, default: DAY, backdate: 300 } });
-    const leaf = await issue(fixture.root, profile, byCsr(fixture.csr('/CN=x', '')), 0, later);
+    const leaf = await issue(fixture.root, profile, byCsr(fixture.csr('/CN=a service', '')), 0, later);
     const start = Math.floor(later / 1000) * 1000;
     expect(leaf.validFromDate.getTime()).toBe(start - 300_000);
     expect(leaf.validToDate.getTime()).toBe(start + DAY * 1000);
@@ -108,7 +108,7 @@ describe('a certificate for a CSR', () => {
 
   test('reuses the serial across attempts of one request, but not across requests', async () => {
     const profile = fixture.web();
-    const der = fixture.csr('/CN=x', '');
+    const der = fixture.csr('/CN=a service', '');
     const request = certificateRequest(input(profile, byCsr(der)), profile, NOW);
     const serials = [
       new X509Certificate(await fixture.root.sign(request)),
@@ -153,7 +153,7 @@ describe('a self-signed certificate', () => {
     expect(await fixture.refusal(ROOT, { ...SELF, spki: fixture.root.key.publicKey })).toMatchObject({
       reason: 'REQUEST_INVALID',
     });
-    expect(await fixture.refusal(ROOT, byCsr(fixture.csr('/CN=x', '')))).toMatchObject({
+    expect(await fixture.refusal(ROOT, byCsr(fixture.csr('/CN=a service', '')))).toMatchObject({
       reason: 'REQUEST_INVALID',
     });
     expect(certificateRequest(input(ROOT, SELF), ROOT, NOW).facts).toMatchObject({
