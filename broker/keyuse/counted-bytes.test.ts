@@ -38,8 +38,11 @@ beforeEach(() => {
   fixture = new KeyUseFixture();
   asked = [];
   const policy = policyOf(`version: 1
+certificateProfiles:
+  - { id: root, issuer: self, validity: { max: 1d }, keyUsage: [digitalSignature] }
+  - { id: web, issuer: self, validity: { max: 1d }, keyUsage: [digitalSignature] }
 rules:
-  - { id: all, workloads: ["${API}"], keys: ["app/**"], operations: [${OPERATIONS.filter((one) => one !== 'random').join(', ')}], ssh: { principals: [deploy], maxLifetime: 1h } }
+  - { id: all, workloads: ["${API}"], keys: ["app/**"], operations: [${OPERATIONS.filter((one) => one !== 'random').join(', ')}], ssh: { principals: [deploy], maxLifetime: 1h }, certificate: { profiles: [root, web] } }
   - { id: random, workloads: ["${API}"], operations: [random] }
 `);
   const decide = (query: KeyUseQuery) => {
@@ -139,7 +142,7 @@ describe('request size accounting', () => {
     const certificates = await CertificateFixture.make();
     try {
       const csr = certificates.csr('/CN=a', '');
-      const web = certificates.web({ possession: 'none' });
+      const web = certificates.web({ possession: 'none', extKeyUsage: ['clientAuth'] });
       expect(certificate({ kind: 'csr', der: csr }, web).bytes).toBe(csr.length);
       const spki = new Uint8Array(typedSigner('ES256').key.publicKey);
       const bare = { kind: 'public-key', spki, subject: [{ type: 'CN', value: 'é' }], names: NONE } as const;

@@ -16,9 +16,11 @@ version: 1
 approvers:
 ${people.map(({ id, key, spiffeId }) => `  - {id: ${id}, spiffeId: "${spiffeId}", keys: [{method: jws, publicKey: '${key.publicKey}'}]}`).join('\n')}
 groups: {all: [alice, bob]}
+certificateProfiles:
+  - { id: root, issuer: self, validity: { max: 1d }, keyUsage: [digitalSignature] }
 rules:
   - {id: once, workloads: ["${SETTLE}"], keys: [a/jwt], operations: [sign-jwt], limits: [{max: 1, per: life, by: key}]}
-  - {id: ca, workloads: ["${SETTLE}"], keys: [a/ca], operations: [sign-certificate]}
+  - {id: ca, workloads: ["${SETTLE}"], keys: [a/ca], operations: [sign-certificate], certificate: {profiles: [root]}}
   - {id: ssh, workloads: ["${SETTLE}"], keys: [a/ssh], operations: [sign-ssh-certificate], ssh: {principals: [deploy], maxLifetime: 1h}}
   - {id: raw, workloads: ["${SETTLE}"], keys: [a/raw], operations: [sign]}
   - id: approved

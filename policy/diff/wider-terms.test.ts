@@ -22,7 +22,10 @@ const WEB = {
   keyUsage: ['digitalSignature'],
 };
 const profile = (terms = {}, ...others) => ({
-  ...rule({ operations: ['sign-certificate'] }),
+  ...rule({
+    operations: ['sign-certificate'],
+    certificate: { profiles: ['web', ...others.map(({ id }) => id)] },
+  }),
   certificateProfiles: [{ ...WEB, ...terms }, ...others],
 });
 const { rootPem } = await createTestPki({ trustDomain: 'example.org' });
@@ -182,6 +185,7 @@ it.each([
   ['extKeyUsage', { ...ANY_CN, ...BOTH }, { ...ANY_CN, ...CLIENT }],
   ['extKeyUsage', ANY_CN, { ...ANY_CN, ...CLIENT }],
   ['extKeyUsage', { ...ANY_CN, extKeyUsage: ['1.3.6.1.5.5.7.3.1', 'clientAuth'] }, { ...ANY_CN, ...CLIENT }],
+  ['names.dns', ANY_CN, { ...ANY_CN, names: {} }],
   ['keyUsage', { keyUsage: ['digitalSignature', 'keyEncipherment'] }, {}],
   ['keyUsage', { keyUsage: ['digitalSignature', 'keyAgreement'] }, {}],
   ['ca', { keyUsage: ['digitalSignature', 'keyCertSign'], ca: {} }, {}],
@@ -204,12 +208,16 @@ it.each([
 it.each([
   [
     'readByCondition.web',
-    rule({ operations: ['sign-certificate'], when: 'size(request.x509.extKeyUsage) == 1' }),
+    rule({
+      operations: ['sign-certificate'],
+      certificate: { profiles: ['web'] },
+      when: 'size(request.x509.extKeyUsage) == 1',
+    }),
   ],
   [
     'deny rule d',
     rule(
-      { operations: ['sign-certificate'] },
+      { operations: ['sign-certificate'], certificate: { profiles: ['web'] } },
       { ...DENY, operations: ['sign-certificate'], when: '"serverAuth" in request.x509.extKeyUsage' },
     ),
   ],

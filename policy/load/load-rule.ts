@@ -10,6 +10,7 @@ import type { YamlPath } from '../source/source.ts';
 import { quoteSource } from '../source/source-issue.ts';
 import { loadTerms } from '../terms/rule-terms.ts';
 import type { DynamicParts, RuleContext } from '../terms/term.ts';
+import { checkCertificateRule } from './check-certificate-rule.ts';
 import { loadExceptOperations } from './except-operations.ts';
 import { loadDormancy, loadFreshness } from './load-schedule.ts';
 
@@ -72,6 +73,7 @@ function loadExpanded(rule: RuleDocument, index: number, context: RuleContext): 
   const { report } = context;
   const path = ['rules', index];
   checkRandom(rule, path, report);
+  checkCertificateRule(rule, path, context);
   if (rule.effect === 'allow' && rule.operations.includes('sign-ssh-certificate') && rule.ssh === undefined)
     report.refuse(
       [...path, 'operations'],

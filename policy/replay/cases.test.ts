@@ -262,6 +262,7 @@ cases:
   test('normalises a request as the broker does before deciding it', () => {
     const policy = compilePolicy(
       bytes(`version: 1
+certificateProfiles: [{ id: web, issuer: self, validity: { max: 1d }, keyUsage: [digitalSignature] }]
 rules:
   - { id: mints, workloads: ["spiffe://example.org/a"], keys: [k], operations: [sign-jwt] }
   - id: evil
@@ -274,6 +275,7 @@ rules:
     workloads: ["spiffe://example.org/a"]
     keys: [k]
     operations: [sign-certificate]
+    certificate: { profiles: [web] }
     when: 'request.x509.dns == [] && request.x509.notAfter < timestamp("2027-01-01T00:00:00Z") && request.algorithm == "Ed25519"'
 `),
       { hash: 'h' },

@@ -235,3 +235,31 @@ test('a policy suggested from the audit log allows `re-encrypt` and `decrypt-raw
   const { yaml } = suggestionFrom([{ ...entry, inputs: { ...inputs, rawCiphertext: true } }]);
   expect(yaml).toContain('operations: [re-encrypt, decrypt-raw]');
 });
+
+test('names the profiles of issued certificates in a note, and suggests no rule that allows every profile', () => {
+  const builder = new SuggestionBuilder();
+  const seen = {
+    workload: 'spiffe://example.org/web',
+    key: 'pki/ca',
+    operation: 'sign-certificate',
+    algorithm: 'ES256',
+  } as const;
+  for (const profile of ['web', 'mail', 'web', 'x\nrules: []']) {
+    const typed = { type: 'x509', facts: { profile } } as const;
+    const recorded = encodeInputs({
+      now: 0,
+      clockDoubtMs: 0,
+      bytes: 0,
+      content: 'typed',
+      version: 0,
+      evidence: [],
+      peerAddress: '',
+      typed,
+    });
+    builder.add({ ...entryOf(seen, true, 0), inputs: recorded });
+  }
+  const { yaml, rules, uncovered } = builder.suggest();
+  expect(yaml).toContain('`certificate: { profiles: [ID, mail, web] }`');
+  expect({ rules, uncovered }).toEqual({ rules: 0, uncovered: 4 });
+  expect(checkPolicy(Buffer.from(yaml)).issues).toEqual([]);
+});

@@ -24,6 +24,8 @@ interface Use {
   readonly allowed: Map<Operation, AllowedUse>;
   /** The number of approved requests. They must not produce a rule without a quorum. */
   approved: number;
+  /** The profiles of the allowed certificates. The log lacks their terms, so a suggested rule cannot name them. */
+  readonly profiles: Set<string>;
   /** Every allowed request with its count, for checking the suggested policy. */
   readonly done: Map<string, AllowedRequest>;
   /** Denial counts by `operation algorithm`. */
@@ -64,6 +66,7 @@ interface Suggestion {
 const MAX_USES = 20_000;
 const MAX_NAMES = 256;
 const MAX_NOTES = 50;
+const SUGGESTED_OPERATIONS = OPERATIONS.filter((operation) => operation !== 'sign-certificate');
 
 /** Consumes audit entries one at a time, and keeps one record per workload and key. */
 export class SuggestionBuilder {
@@ -141,8 +144,10 @@ export class SuggestionBuilder {
     this.#requests++;
   }
 
-  #recordAllowed({ done }: Use, query: KeyUseQuery, ssh: string | undefined): void {
+  #recordAllowed(use: Use, query: KeyUseQuery, ssh: string | undefined): void {
+    const { done } = use;
     const { spiffeId, key, operation, algorithm } = query;
+    if (operation === 'sign-certificate') addProfile(use, query.decisionInputs?.typed?.facts['profile']);
     const kept = ssh === undefined ? { spiffeId, key, operation, algorithm } : query;
     const isRawKey = this.#rawKeys.has(key);
     const name = `${operation} ${algorithm} ${isRawKey} ${ssh}`;
@@ -158,7 +163,15 @@ export class SuggestionBuilder {
     const name = `${spiffeId} ${key}`;
     let use = this.#uses.get(name);
     if (use === undefined && this.#uses.size < MAX_USES) {
-      use = { workload: spiffeId, key, allowed: new Map(), approved: 0, done: new Map(), refused: new Map() };
+      use = {
+        workload: spiffeId,
+        key,
+        allowed: new Map(),
+        approved: 0,
+        profiles: new Set(),
+        done: new Map(),
+        refused: new Map(),
+      };
       this.#uses.set(name, use);
     }
     return use;
@@ -223,6 +236,11 @@ export class SuggestionBuilder {
   }
 }
 
+function addProfile({ profiles }: Use, profile: unknown): void {
+  const isKnown = typeof profile === 'string' && /^[\w.-]{1,64}$/.test(profile);
+  profiles.add(isKnown && profiles.size < MAX_NAMES ? profile : 'ID');
+}
+
 function isTyped({ allowed }: Use): boolean {
   return TYPED_OPERATIONS.some((operation) => allowed.has(operation));
 }
@@ -255,6 +273,12 @@ function mergedRules(uses: readonly Use[], notes: Notes): SuggestedRule[] {
     if (use.approved > 0) {
       notes.add(
         `${use.workload} used ${use.key} ${times(use.approved)} with approval, which is not covered: add a rule with \`quorum\``,
+      );
+    }
+    if (use.profiles.size > 0) {
+      const profiles = [...use.profiles].sort(compare).join(', ');
+      notes.add(
+        `${use.workload} got certificates from ${use.key}, which are not covered: copy their \`certificateProfiles\`, and add a \`sign-certificate\` rule with \`certificate: { profiles: [${profiles}] }\``,
       );
     }
     for (const { requests, ...body } of bodiesOf(use, notes)) {
@@ -299,7 +323,7 @@ function bodiesOf(use: Use, notes: Notes): (Body & { readonly requests: number }
     { operations: Operation[]; algorithms: readonly string[] | undefined; requests: number }
   >();
   const sshBodies: (Body & { readonly requests: number })[] = [];
-  for (const operation of OPERATIONS) {
+  for (const operation of SUGGESTED_OPERATIONS) {
     const seen = use.allowed.get(operation);
     if (seen === undefined) continue;
     const { requests } = seen;

@@ -65,7 +65,7 @@ it.each([
 });
 
 it('rules for other operations do not allow SSH certificates', () => {
-  const others = policy(rule('', 'sign, sign-jwt, sign-certificate, sign-dsse'));
+  const others = policy(rule('', 'sign, sign-jwt, sign-dsse'));
   expect(others.decide(query({})).effect).toBe('deny');
 });
 

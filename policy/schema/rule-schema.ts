@@ -150,7 +150,7 @@ const certificate = z
       .describe('The allowed profiles, by their ids in `certificateProfiles`.'),
     maxLifetime: duration.optional().describe('The maximum requested time from `notBefore` to `notAfter`.'),
   })
-  .describe('Constraints on the certificate. Only for `sign-certificate`.');
+  .describe('Constraints on the certificate. Only for `sign-certificate`, and required to allow it.');
 
 const dsse = z
   .strictObject({

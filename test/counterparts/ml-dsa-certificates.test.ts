@@ -53,7 +53,9 @@ counterpart('a CA that moves from ES256 to ML-DSA-65 on NSS', [...NEWER_NSS, GCC
   const profileInGuide = () => parse(guide.take('1. Create'))[0];
 
   async function editPolicy(edit: (policy: { rules: object[]; certificateProfiles: object[] }) => unknown) {
-    const policy = parse(readFileSync(join(instance.directory, 'policy.yaml'), 'utf8'));
+    const text = readFileSync(join(instance.directory, 'policy.yaml'), 'utf8');
+    // The first edit replaces the profile that `init` wrote.
+    const policy = parse(text.replace('profiles: [root]', 'profiles: [web-server]'));
     edit(policy);
     await putFile(instance, 'policy.yaml', stringify(policy));
   }
@@ -156,15 +158,17 @@ counterpart('a CA that moves from ES256 to ML-DSA-65 on NSS', [...NEWER_NSS, GCC
       workloads: [PAYMENTS],
       keys: ['payments/root'],
       operations: ['sign-certificate'],
+      certificate: { profiles: ['pq-root'] },
     };
     await editPolicy(({ rules, certificateProfiles }) => {
       rules.push(rule);
       certificateProfiles.push(profileInGuide());
     });
     await guide.next('1. Create');
-    await editPolicy(({ certificateProfiles }) =>
-      certificateProfiles.push({ ...profileInGuide(), issuer: read('pq-root.pem') }),
-    );
+    await editPolicy(({ rules, certificateProfiles }) => {
+      rules.at(-1).certificate.profiles.push('pq-intermediate');
+      certificateProfiles.push({ ...profileInGuide(), issuer: read('pq-root.pem') });
+    });
     await guide.follow('2. Certify');
 
     const postQuantum = generateKeyPairSync('ml-dsa-44').publicKey;

@@ -36,6 +36,7 @@ const RULES = `
     workloads: ["${PAYMENTS}"]
     keys: ["built/*"]
     operations: [sign-jwt, sign-dsse, sign-certificate]
+    certificate: { profiles: [root] }
 certificateProfiles:
   - id: root
     issuer: self

@@ -236,6 +236,7 @@ function policyText(people: readonly Person[], operations: string[], terms = {},
     workloads: [workload],
     keys: operation === 'random' ? undefined : ['a/*'],
     operations: operation === 'claim-key' ? [operation, 'sign'] : [operation],
+    certificate: operation === 'sign-certificate' ? { profiles: ['root'] } : undefined,
     ssh: operation === 'sign-ssh-certificate' ? { principals: ['deploy'], maxLifetime: '1h' } : undefined,
     ...terms,
   });

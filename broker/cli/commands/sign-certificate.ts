@@ -59,7 +59,7 @@ export function addSignCertificate(program: Command, context: CliContext): void 
       'lastmile sign-certificate payments/ca --self --profile root --subject CN=payments-ca --as payments --out ca.pem',
     ],
     notes:
-      'After you add a certificate profile with ca.pem as its issuer to the policy:\n  lastmile sign-certificate payments/ca api.csr --profile web-server --as payments --out api.pem',
+      'After you add a certificate profile with ca.pem as its issuer to the policy, and name it in the rule:\n  lastmile sign-certificate payments/ca api.csr --profile web-server --as payments --out api.pem',
     connection: WORKLOAD,
     prepare: async ({ args: { key, csr }, flags }) => ({
       ...selectedKey(key, flags),

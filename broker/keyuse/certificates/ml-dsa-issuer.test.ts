@@ -18,7 +18,7 @@ import { parseCsr } from './issuance/csr.ts';
 import { certificateRequest } from './issuance/sign-certificate.ts';
 import { issuerCsrs } from './issuer-csr.ts';
 
-const ML_DSA_ROOT = { ...ROOT, mlDsaIssuer: true };
+const ML_DSA_ROOT = { ...ROOT, id: 'web', mlDsaIssuer: true };
 
 let ca: IssuingFixture;
 beforeEach(() => {
@@ -98,7 +98,7 @@ it('signs only under a profile that opts in, and a rotation waits for that', asy
     message: expect.stringContaining('needs `mlDsaIssuer: true`'),
   };
   expect(await failureOf(ca.issue())).toMatchObject(refusal);
-  expect(await failureOf(selfSign(next, ROOT))).toMatchObject(refusal);
+  expect(await failureOf(selfSign(next, { ...ROOT, id: 'web' }))).toMatchObject(refusal);
 });
 
 it("signs no CRL in the place of a token that is down, and keeps issuing with the other's key", async () => {

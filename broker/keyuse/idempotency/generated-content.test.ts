@@ -52,6 +52,7 @@ rules:
     workloads: ["${SETTLE}"]
     keys: ["${KEY}"]
     operations: [sign-jwt, sign-certificate, sign-ssh-certificate, sign-dsse]
+    certificate: { profiles: [self] }
     ssh: { principals: [ann], maxLifetime: 1h }
     jwt: { finishedPayload: true }
     ${limit === '' ? '' : `limits: [{ ${limit}, by: key }]`}

@@ -18,7 +18,7 @@ version: 1
 certificateProfiles:
   - { id: root, issuer: self, subject: { CN: root }, validity: { max: 1d }, keyUsage: [keyCertSign], ca: { pathLength: 0 } }
 rules:
-  - { id: ca, workloads: ["${SETTLE}"], keys: [pki/ca], operations: [sign-certificate] }
+  - { id: ca, workloads: ["${SETTLE}"], keys: [pki/ca], operations: [sign-certificate], certificate: { profiles: [root] } }
   - { id: once, workloads: ["${SETTLE}"], keys: ["${KEY}"], operations: [sign, verify], limits: [{ max: 1, per: life, by: key }] }
 `;
 const REQUEST = { key: KEY, algorithm: 'ES256', message: Buffer.from('m'), requestId: randomBytes(16) };

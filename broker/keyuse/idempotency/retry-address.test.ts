@@ -36,9 +36,9 @@ const resultOf = async (as: Caller) => {
 };
 
 function setRules(rules: Record<string, string>): void {
-  const operation = method === 'Sign' ? 'sign' : 'sign-certificate';
+  const operations = method === 'Sign' ? '[sign]' : '[sign-certificate], certificate: {profiles: [self]}';
   const ruleOf = ([id, terms]) =>
-    `  - {id: ${id}, workloads: ["${id === 'user' ? ANNA : SETTLE}"], keys: [${KEY}], operations: [${operation}], ${terms}}`;
+    `  - {id: ${id}, workloads: ["${id === 'user' ? ANNA : SETTLE}"], keys: [${KEY}], operations: ${operations}, ${terms}}`;
   policyText = (people) => `
 version: 1
 approvers:

@@ -49,6 +49,7 @@ rules:
     workloads: ["${SETTLE}"]
     keys: ["${CA}"]
     operations: [sign-certificate]
+    certificate: { profiles: [self] }
   - id: box
     workloads: ["${SETTLE}"]
     keys: ["${BOX}", "${LIMITED}"]

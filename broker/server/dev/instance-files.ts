@@ -118,7 +118,7 @@ roles:
 ${AUDITOR_METHODS.map((method) => `        - ${method}`).join('\n')}
 
 # Certificate profiles constrain sign-certificate. This one allows a self-signed root CA.
-# To issue certificates from that CA, add a profile with the CA's certificate as its issuer.
+# To issue certificates from that CA, add a profile with the CA's certificate as its issuer, and name it in the rule.
 certificateProfiles:
   - id: root
     issuer: self
@@ -139,6 +139,7 @@ rules:
     workloads: [${CLIENTS[0].spiffeId}]
     keys: [payments/ca]
     operations: [sign-certificate]
+    certificate: { profiles: [root] }
 
   - id: payments-attests-releases
     description: Statements about what was built, in DSSE envelopes.

@@ -180,6 +180,16 @@ describe('createInstance', () => {
       'payments/ca': 'sign-certificate',
       'payments/statements': 'sign-dsse',
     };
+    const forRoot = {
+      now: 0,
+      clockDoubtMs: 0,
+      bytes: 0,
+      content: 'typed',
+      version: 0,
+      evidence: [],
+      peerAddress: '',
+      typed: { type: 'x509', facts: { profile: 'root' } },
+    } as const;
     for (const { key, purpose, algorithms } of DEMO_KEYS) {
       for (const { name, spiffeId } of CLIENTS) {
         const query = {
@@ -187,6 +197,7 @@ describe('createInstance', () => {
           key,
           operation: built[key] ?? operation[purpose],
           algorithm: algorithms[0] ?? '',
+          decisionInputs: key === 'payments/ca' ? forRoot : undefined,
         };
         expect([name, key, policy.decide(query).effect]).toEqual([
           name,

@@ -26,7 +26,9 @@ export async function issuingCa(
     const profiles = `certificateProfiles:\n  - ${JSON.stringify(webProfile(issuers, instance.origin))}\n`;
     await writeFile(
       `${file}.next`,
-      (await readFile(file, 'utf8')).replace(/^certificateProfiles:\n(?: .*\n)+/m, profiles),
+      (await readFile(file, 'utf8'))
+        .replace(/^certificateProfiles:\n(?: .*\n)+/m, profiles)
+        .replace('profiles: [root]', 'profiles: [web]'),
     );
     await rename(`${file}.next`, file);
     await using admin = await operator(instance);

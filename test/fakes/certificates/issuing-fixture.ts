@@ -24,7 +24,7 @@ const APPLICANT = {
 
 export const issuingPolicy = (profile: object): string => `${OPERATORS_POLICY}
 certificateProfiles: [${JSON.stringify(profile)}]
-rules: [{ id: issues, workloads: ["${API}", "${OTHER}"], keys: [ca], operations: [sign-certificate] }]
+rules: [{ id: issues, workloads: ["${API}", "${OTHER}"], keys: [ca], operations: [sign-certificate], certificate: { profiles: [web] } }]
 `;
 
 /** Its key is `ca`; certificates live for 30 days, CRLs for one. */

@@ -13,7 +13,7 @@ roles:
 groups: { release: [ann] }
 rules:
   - { id: mints, ${WORKLOADS}, keys: [r/jwt], operations: [sign-jwt], jwt: { maxLifetime: 2h }, limits: [{ max: 10, per: 1m, by: key }] }
-  - { id: certifies, ${WORKLOADS}, keys: [r/ca], operations: [sign-certificate] }
+  - { id: certifies, ${WORKLOADS}, keys: [r/ca], operations: [sign-certificate], certificate: { profiles: [root] } }
   - { id: forgotten, ${WORKLOADS}, keys: ["r/*"], operations: [decrypt], dormant-after: 90d }
   - { id: releases, ${WORKLOADS}, keys: [r/release], operations: [sign], quorum: { approvals: 1, of: release, within: 1h, uses: 5, covers: rule } }
 certificateProfiles:

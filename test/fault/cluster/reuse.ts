@@ -78,6 +78,7 @@ export function reuseRules(): object[] {
     workloads: [workloadOf(kind)],
     ...(KEYS[operation] && { keys: [KEYS[operation]] }),
     operations: [operation],
+    ...(operation === 'sign-certificate' && { certificate: { profiles: [REUSE_PROFILE.id] } }),
     ...(operation === 'sign-ssh-certificate' && {
       ssh: { principals: ['deploy'], keyIds: ['n*'], maxLifetime: '1h' },
     }),

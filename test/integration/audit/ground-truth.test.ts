@@ -131,7 +131,7 @@ beforeAll(async () => {
             { keys: [LEGACY.key], operations: ['decrypt-raw'] },
             { keys: [MAC.key], operations: ['mac', 'verify-mac'] },
             { keys: ['truth/jwt', 'truth/dsse'], operations: ['sign-jwt', 'sign-dsse'] },
-            { keys: ['payments/ca'], operations: ['sign-certificate'] },
+            { keys: ['payments/ca'], operations: ['sign-certificate'], certificate: { profiles: ['root'] } },
             {
               keys: ['truth/ssh'],
               operations: ['sign-ssh-certificate'],

@@ -182,7 +182,12 @@ const BEFORE: Readonly<Record<string, () => Promise<void> | void>> = {
     keyUsage: [digitalSignature]
     extKeyUsage: [serverAuth]
 `;
-    writeFileSync(file, readFileSync(file, 'utf8').replace('\nrules:\n', `${profile}\nrules:\n`));
+    writeFileSync(
+      file,
+      readFileSync(file, 'utf8')
+        .replace('\nrules:\n', `${profile}\nrules:\n`)
+        .replace('profiles: [root]', 'profiles: [root, web-server]'),
+    );
     expect(await runPatiently(['policy', 'reload'])).toMatchObject({ code: 0 });
     execFileSync(
       'openssl',

@@ -89,7 +89,13 @@ it('issues a certificate that OpenSSL verifies', async () => {
   const issuer = readFileSync(join(cwd, 'ca.pem'), 'utf8').trim().replaceAll('\n', '\n      ');
   const profile = blocks(guide, 'yaml')[0]!.replace(/-----BEGIN.*END CERTIFICATE-----/s, issuer);
   const policy = readFileSync(join(instance.directory, 'policy.yaml'), 'utf8');
-  await putFile(instance, 'policy.yaml', policy.replace(/^certificateProfiles:\n/m, `$&${profile}`));
+  await putFile(
+    instance,
+    'policy.yaml',
+    policy
+      .replace(/^certificateProfiles:\n/m, `$&${profile}`)
+      .replace('profiles: [root]', /`(profiles: .*?)`/.exec(guide)![1]),
+  );
   expect(await lastmile('lastmile policy reload')).toMatchObject(succeeded);
   openssl(request!);
   expect(await lastmile(sign!)).toMatchObject(succeeded);

@@ -142,6 +142,7 @@ describe.runIf(process.getuid?.() === 0)('the code that a production broker load
       await broker.serve(program);
       const atStart = broker.takeLoads();
       await broker.onboard();
+      await broker.allowProfiles(PROFILES);
       await broker.sign();
       await broker.run(ISSUE);
       const later = broker.takeLoads();
@@ -218,7 +219,7 @@ describe.runIf(process.getuid?.() === 0)('the code that a production broker load
     const program = copyOfBuild();
     await broker.serve(program);
     await broker.onboard();
-    await broker.setPolicy('certificateProfiles', PROFILES);
+    await broker.allowProfiles(PROFILES);
     rmSync(join(program, '../bundle'), { recursive: true });
 
     const issuer = await broker.run(ISSUE);

@@ -115,15 +115,29 @@ export class ObservedBroker implements AsyncDisposable {
     return this.#run(line, '--instance etc');
   }
 
-  /** Activates a policy under which the workload signs with the key `first` and issues with `ca`, and creates the keys. */
+  /** Activates a policy under which the workload signs with the key `first`, and creates it and `ca`. */
   async onboard(): Promise<void> {
     await this.setPolicy('rules', [
       { id: 'signs', workloads: [WORKLOAD], keys: ['first'], operations: ['sign'] },
-      { id: 'issues', workloads: [WORKLOAD], keys: ['ca'], operations: ['sign-certificate'] },
     ]);
     await this.run('keys create lastmile/log --purpose sign --algorithm Ed25519');
     await this.run('keys create first --purpose sign --algorithm ES256');
     await this.run('keys create ca --purpose sign --algorithm ES256');
+  }
+
+  /** After `onboard`, lets the workload issue with `ca` under these profiles. */
+  async allowProfiles(profiles: readonly { id: string }[]): Promise<void> {
+    const certificate = { profiles: profiles.map(({ id }) => id) };
+    const rule = {
+      id: 'issues',
+      workloads: [WORKLOAD],
+      keys: ['ca'],
+      operations: ['sign-certificate'],
+      certificate,
+    };
+    await this.setPolicy('certificateProfiles', profiles);
+    await editYaml(this, (yaml) => yaml.setIn(['rules', 1], rule), 'policy.yaml');
+    await this.run('policy reload');
   }
 
   async setPolicy(key: string, value: unknown): Promise<void> {

@@ -748,6 +748,7 @@ function withLogins(policy: string, issuer: string): string {
     workloads: [JOB],
     keys: ['people/ca'],
     operations: ['sign-certificate'],
+    certificate: { profiles: ['person'] },
     when,
   });
   const profile = {
@@ -759,7 +760,7 @@ function withLogins(policy: string, issuer: string): string {
     keyUsage: ['digitalSignature'],
     extKeyUsage: ['clientAuth', 'serverAuth'],
   };
-  yaml.set('certificateProfiles', [profile]);
+  yaml.set('certificateProfiles', [...(yaml.toJS().certificateProfiles ?? []), profile]);
   return yaml.toString({ lineWidth: 0 });
 }
 

@@ -45,16 +45,23 @@ export async function leaveMlDsaIssuer(release: Release, at: At): Promise<Omit<M
     await editYaml(at, (yaml) => yaml.addIn([list], yaml.createNode(item)), 'policy.yaml');
     await admin.admin('ReloadPolicy', {});
   }
-  const rule = { id: 'pq', workloads: [PAYMENTS], keys: [ML_DSA_CA], operations: ['sign-certificate'] };
-  await addToPolicy('rules', rule);
-  await addToPolicy('certificateProfiles', ROOT_PROFILE);
+  async function allowProfile<Profile extends { id: string }>(profile: Profile): Promise<void> {
+    const rule = { workloads: [PAYMENTS], keys: [ML_DSA_CA], operations: ['sign-certificate'] };
+    await addToPolicy('certificateProfiles', profile);
+    await addToPolicy('rules', {
+      id: `issues-${profile.id}`,
+      ...rule,
+      certificate: { profiles: [profile.id] },
+    });
+  }
+  await allowProfile(ROOT_PROFILE);
   await release.lastmile(
     at,
     `keys create ${ML_DSA_CA} --purpose sign --algorithm ML-DSA-65 --token ${ML_DSA_TOKEN} --as operator`,
   );
   const selfSign = `sign-certificate ${ML_DSA_CA} --self --profile pq-root --subject CN=pq-root --as payments`;
   const root = String(new X509Certificate(await release.lastmile(at, selfSign)));
-  await addToPolicy('certificateProfiles', {
+  await allowProfile({
     id: ML_DSA_PROFILE,
     issuer: root,
     mlDsaIssuer: true,

@@ -68,6 +68,7 @@ const RULES = `
     workloads: ["${PAYMENTS}"]
     keys: [typed/ca]
     operations: [sign-certificate]
+    certificate: { profiles: [root, web] }
     when: 'request.x509.ca || request.x509.dns.all(name, name.startsWith("api."))'
 `;
 

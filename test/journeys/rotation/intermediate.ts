@@ -14,7 +14,7 @@ export class IntermediateCa extends Consumer {
   #issuers = '';
 
   override async configure() {
-    await this.site.addWorkload(this.name, ['sign-certificate']);
+    await this.site.addWorkload(this.name, ['verify']);
     this.addKeySettings();
     this.write('ca.ext', 'basicConstraints=critical,CA:true\nkeyUsage=critical,keyCertSign,cRLSign\n');
     await this.run(`mkdir certs
@@ -48,6 +48,9 @@ export class IntermediateCa extends Consumer {
     this.site.editPolicy((policy) => {
       const profile = { id: 'spire', issuer: this.#issuers, validity: { max: '1h' }, ca: { pathLength: 0 } };
       const names = { uri: ['spiffe://other.example'] };
+      // The rule can name the profile only once the issuer's certificate exists.
+      const rule = policy.rules.find(({ id }) => id === this.name);
+      Object.assign(rule, { operations: ['sign-certificate'], certificate: { profiles: ['spire'] } });
       policy.certificateProfiles = [
         { ...profile, subject: { O: 'SPIFFE' }, names, keyUsage: ['keyCertSign', 'cRLSign'] },
       ];

@@ -147,7 +147,7 @@ async function createKeys(member: Member): Promise<void> {
     policy.approvers = [{ id: 'lead', spiffeId: spiffeId('lead'), keys: [{ method: 'sshsig', publicKey }] }];
     policy.rules = [
       rule('jwt', 'sign-jwt'),
-      rule('ca', 'sign-certificate'),
+      rule('ca', 'verify'),
       rule('data', 'encrypt', 'decrypt'),
       rule('archive', 'encrypt', 'decrypt'),
       { ...rule('release', 'sign'), quorum: { approvals: 1, of: 'leads', within: '30d' } },
@@ -171,6 +171,11 @@ async function createIssuer(member: Member): Promise<void> {
     site.editPolicy((policy) => {
       policy.certificateProfiles ??= [];
       policy.certificateProfiles.push({ subject: { CN: '*' }, ...profile });
+      const certificate = { profiles: policy.certificateProfiles.map(({ id }) => id) };
+      Object.assign(
+        policy.rules.find(({ id }) => id === 'uses-ca'),
+        { operations: ['sign-certificate'], certificate },
+      );
     });
     await member.run('policy reload');
   };

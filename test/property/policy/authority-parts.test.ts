@@ -114,7 +114,10 @@ let signer: SigningKey;
 beforeAll(async () => {
   fixture = await CertificateFixture.make();
   signer = { ...fixture.root.key, random: async (length) => new Uint8Array(length) };
-  loaded = loadPolicy(new TextEncoder().encode(JSON.stringify(document(fixture.rootPem))));
+  // Only an active policy can have a rule that names no profiles.
+  loaded = loadPolicy(new TextEncoder().encode(JSON.stringify(document(fixture.rootPem))), {
+    isInForce: true,
+  });
   expect(loaded.issues).toEqual([]);
 });
 afterAll(() => fixture.close());

@@ -31,7 +31,7 @@ const keyRule = fc.record(
     keys: patterns(segments(1)),
     operations: fc.subarray(
       // These rules have no content constraints, which SSH certificates require.
-      OPERATIONS.filter((operation) => operation !== 'random' && operation !== 'sign-ssh-certificate'),
+      OPERATIONS.filter((operation) => operation !== 'random' && !operation.endsWith('certificate')),
       { minLength: 1 },
     ),
     algorithms: fc.array(algorithm, { minLength: 1, maxLength: 3 }),

@@ -36,6 +36,7 @@ const part = (name: string, dot: string, key: string) => ({
       id: `${dot}issues`,
       keys: [`${name}/ca`],
       operations: ['sign-certificate'],
+      certificate: { profiles: [`${dot}ca`] },
       quorum: quorum(`${dot}all`),
     }),
     ...(dot === '' ? [{ id: 'random', workloads: [id('shared/*')], operations: ['random'] }] : []),
@@ -133,7 +134,7 @@ const rule = (own: string) =>
             { operations: ['sign'], limits: LIMITS },
             { operations: ['sign', 'sign-certificate'], effect: 'deny' },
             { operations: ['sign-jwt'], guards: [{ unique: 'request.jwt.sub' }] },
-            { operations: ['sign-certificate'] },
+            { operations: ['sign-certificate'], certificate: { profiles: ['shop.ca'] } },
           ],
           [
             { operations: ['random'], keys: undefined },

@@ -251,10 +251,13 @@ export function policyText(choices: PolicyChoices): string {
       keyUsage: ['digitalSignature'],
       extKeyUsage: ['clientAuth'],
     });
+  const profiles = issuer === undefined ? ['root'] : ['root', 'leaf'];
   const policy = {
     version: 1,
     limits: NAMED_LIMITS,
-    rules,
+    rules: rules.map((rule) =>
+      rule.operations.includes('sign-certificate') ? { ...rule, certificate: { profiles } } : rule,
+    ),
     keys: [
       { id: 'scheduled', keys: [KEYS.jwt], rotation: { every: '90d', keep: '1d', spread: true } },
       { id: 'spread', keys: [KEYS.data, KEYS.mac], rotation: { spread: true } },

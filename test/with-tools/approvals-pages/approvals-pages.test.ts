@@ -51,6 +51,7 @@ const policyText = (bobs: string, carols = '') => `
     workloads: ["${BILLING}"]
     keys: [payments/statements, payments/ca]
     operations: [sign-jwt, sign-dsse, sign-certificate]
+    certificate: { profiles: [root] }
     quorum: { approvals: 1, of: treasury, within: 15m }
   - id: root-logins
     workloads: ["${BILLING}"]

@@ -34,7 +34,9 @@ async function addProfile(directory: string): Promise<void> {
   const profiles = `certificateProfiles:\n  - ${JSON.stringify(webProfile(issuer, BALANCER))}\n`;
   await writeFile(
     file,
-    (await readFile(file, 'utf8')).replace(/^certificateProfiles:\n(?: .*\n)+/m, profiles),
+    (await readFile(file, 'utf8'))
+      .replace(/^certificateProfiles:\n(?: .*\n)+/m, profiles)
+      .replace('profiles: [root]', 'profiles: [web]'),
   );
 }
 

@@ -23,11 +23,15 @@ beforeEach(async () => {
   fixture = new KeyUseFixture(['one', 'two', 'three']);
   fixture.policy = policyOf(`
 version: 1
+certificateProfiles:
+  - { id: root, issuer: self, validity: { max: 1d }, keyUsage: [digitalSignature] }
+  - { id: web, issuer: self, validity: { max: 1d }, keyUsage: [digitalSignature] }
 rules:
   - id: ca
     workloads: ["${API}"]
     keys: ["ca"]
     operations: [sign-certificate]
+    certificate: { profiles: [root, web] }
 `);
   const version = await fixture.create('ca', 'Ed25519');
   kids = distinctPublicKeys(version).map((spki) => publishKey(spki, []).kid);

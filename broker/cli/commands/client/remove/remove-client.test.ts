@@ -159,6 +159,7 @@ describe('single sign-on', () => {
     id: `sso.${name}`,
     workloads: [id('login/*')],
     keys: ['people/ca'],
+    certificate: { profiles: ['p'] },
     operations: ['sign-certificate'],
     when: `request.x509.uri == ["${id(`sso/${name}/`)}" + workload.path[1]]`,
   });
@@ -194,6 +195,7 @@ describe('single sign-on', () => {
       id: 'team.login',
       workloads: [id('team/*')],
       keys: ['team/ca'],
+      certificate: { profiles: ['team.p'] },
       operations: ['sign-certificate'],
       when: `request.x509.uri == ["${id('human/')}" + workload.path[1]]`,
     };

@@ -103,6 +103,11 @@ export async function planGrants(
         EXIT.failed,
         `the rule ${rule.id} exists with other terms: delete it, or omit its --role`,
       );
+    else if (!('certificate' in old)) {
+      const path = ['rules', instance.rules.indexOf(old), 'certificate'];
+      edits.push((text) => setYamlValue(text, path, rule.certificate));
+      added.rules = [...(added.rules ?? []), rule];
+    }
   }
 
   const change = await planPolicy(instance, (text) => edits.reduce((edited, edit) => edit(edited), text));
@@ -140,6 +145,7 @@ function loginRule({ issuerName, loginIds, prefix }: Trust, claim: string, { gro
     workloads: [loginIds],
     keys: [PEOPLE_KEY],
     operations: ['sign-certificate'],
+    certificate: { profiles: [PERSON_PROFILE] },
     when: [
       `claims${member(issuerName)}${member(claim)}.hasItem(${JSON.stringify(group)})`,
       `request.x509.profile == "${PERSON_PROFILE}"`,

@@ -6,6 +6,7 @@ import { afterAll, beforeEach, expect, it } from 'vitest';
 import { stringify } from 'yaml';
 import { CommandLine } from '../../../../../test/fakes/commands/command-line.ts';
 import { SMALLEST_CONFIG } from '../../../../../test/fakes/instance/smallest-config.ts';
+import { profileOf } from '../../../../../test/fakes/policy/tenant-policy.ts';
 import { createTrustAnchor } from '../../../../server/ca/trust-anchor.ts';
 import { policyHash } from '../../../../server/policy/history.ts';
 
@@ -127,9 +128,9 @@ it.each([
 
 it.each([
   [{ workloads: [`${DOMAIN}/*/app`] }, 'would also grant access'],
-  [{ keys: ['*/ca'], operations: ['sign-certificate'] }, 'issue logins'],
+  [{ keys: ['*/ca'], operations: ['sign-certificate'], certificate: { profiles: ['p'] } }, 'issue logins'],
 ])('refuses if another rule has %j', async (edit, message) => {
-  activate({ rules: [{ ...RULE, ...edit }] });
+  activate({ certificateProfiles: [profileOf('p')], rules: [{ ...RULE, ...edit }] });
   expect(await refusal()).toContain(message);
 });
 
