@@ -34,20 +34,18 @@ const THREE: readonly Limit[] = [
 ];
 
 /**
- * Measures the limit counters in four cases: three limits with spare capacity, three of which one denies, three of
- * which one has a fixed window, and a lifetime budget with its synced write. Requests cycle through `workloads`, and
+ * Measures the limit counters in three cases: three limits with spare capacity, three of which one denies, and a
+ * lifetime budget with its synced write. Requests cycle through `workloads`, and
  * simulated time advances at 20,000 requests a second.
  */
 export async function measureLimits(
   options: { readonly rounds?: number; readonly workloads?: number; readonly stateFile?: string } = {},
 ): Promise<readonly LimitsCost[]> {
   const { rounds = 100_000, workloads = 1000, stateFile = ':memory:' } = options;
-  const fixed = [THREE[0]!, THREE[1]!, limit('fixed', 1e9, 60_000, { window: 'fixed' })];
   const refusing = [THREE[1]!, THREE[2]!, limit('none', 0, 1000)];
   return [
     await measure('three smooth limits', THREE, rounds, workloads, stateFile),
     await measure('three, one refuses', refusing, rounds, workloads, stateFile),
-    await measure('three, one fixed', fixed, rounds, workloads, stateFile),
     await measure('a budget for life', [limit('life', 1e12, undefined)], rounds / 20, workloads, stateFile),
   ];
 }

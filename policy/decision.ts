@@ -87,10 +87,7 @@ export interface Limit {
   readonly perMs: number | undefined;
   readonly by: LimitScope;
   readonly unit: 'calls' | 'bytes';
-  /**
-   * `smooth`: the documented bound is 1.1 × `max` in any interval of `perMs`; one broker's `SmoothWindow` stays within
-   * 1.05 × `max`. `fixed`: each window starts at its first use.
-   */
+  /** Only a part of `id`: every window slides, and admits at most `max` in any interval of `perMs`. */
   readonly window: 'smooth' | 'fixed';
   /** The largest burst, at most `max`. It refills evenly at `max` per `perMs`. Not allowed for budgets. */
   readonly burst?: number | undefined;

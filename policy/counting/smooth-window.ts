@@ -19,6 +19,8 @@ interface Span {
 interface Consumed {
   readonly span: UsageSpan;
   readonly amount: number;
+  /** The value of the bucket's total drainage at the time. */
+  readonly drained: number;
 }
 
 /** Returns the bucket size, or undefined if `burst` is unset or restricts no more than `max` does. */
@@ -28,23 +30,15 @@ export function burstOf({ max, burst }: Pick<Limit, 'max' | 'burst'>): number | 
 
 /** Limits with a `max` up to this value are exact: each use keeps its own timestamp. */
 export const EXACT_UP_TO = 64;
-const SPANS_PER_WINDOW = 32;
-/** A window may exceed `max` by `max`/20, which keeps one broker inside the policy's documented bound of 1.1 × `max`. */
-const SLACK = 20;
+const SPANS_PER_WINDOW = 64;
 // The bucket level is a floating-point sum, so ignore an excess below one billionth of a use.
 const ROUNDING = 1e-9;
 
 /**
- * A sliding-window counter. No interval of length `perMs` admits more than 1.05 × `max`, or more than `max` if `max` is
- * at most 64.
+ * A sliding-window counter. No interval of length `perMs` admits more than `max`.
  *
- * Uses are grouped into spans that are at most `perMs`/32 long. A use is admitted only if both conditions hold:
- *
- * - The spans that started within the last `perMs` total at most `max`. A caller therefore never gets more than `max`
- *   at once, and a steady rate of `max` per `perMs` is never denied.
- * - Those spans, plus the one that straddles the start of the window, total at most `max` + `max`/20. A span counts in
- *   full until its last use is `perMs` old, so this sum includes every use in the last `perMs`. That gives the bound
- *   above.
+ * Uses are grouped into spans that are at most `perMs`/64 long. A span counts in full until its last use is `perMs`
+ * old, so the total includes every use in the last `perMs`. A steady caller loses at most a span of each window.
  *
  * With `burst`, the use must also fit a leaky bucket of that size, which drains at `max` per `perMs`.
  *
@@ -55,9 +49,10 @@ export class SmoothWindow {
   readonly #perMs: number;
   readonly #spans: Span[] = [];
   #total = 0;
-  /** The bucket's level at `#levelAtMs`. */
-  #level = 0;
+  /** The bucket's level at `#levelAtMs`. Undefined if some uses went past the bucket, as those before a restart did. */
+  #level: number | undefined;
   #levelAtMs = 0;
+  #drained = 0;
 
   constructor(perMs: number, history: readonly UsageSpan[] = [], nowMs = 0) {
     this.#perMs = perMs;
@@ -87,7 +82,8 @@ export class SmoothWindow {
     const widthMs = max <= EXACT_UP_TO ? 1 : Math.max(1, Math.floor(this.#perMs / SPANS_PER_WINDOW));
     let span = this.#spans.at(-1);
     // Store nothing for a zero amount, so that such calls cannot grow the list.
-    if (amount === 0) return { span: { startMs: stamp, lastMs: stamp, amount }, amount };
+    if (amount === 0) return { span: { startMs: stamp, lastMs: stamp, amount }, amount, drained: 0 };
+    this.#level = burst === undefined ? undefined : this.#drain(max, burst, nowMs) + amount;
     if (span !== undefined && stamp - span.startMs < widthMs) {
       span.lastMs = Math.max(span.lastMs, stamp);
       span.amount += amount;
@@ -96,14 +92,10 @@ export class SmoothWindow {
       this.#spans.push(span);
     }
     this.#total += amount;
-    if (burst !== undefined) {
-      this.#drain(max, nowMs);
-      this.#level += amount;
-    }
-    return { span, amount };
+    return { span, amount, drained: this.#drained };
   }
 
-  refund({ span, amount }: Consumed): void {
+  refund({ span, amount, drained }: Consumed): void {
     const index = this.#spans.indexOf(span as Span);
     // The span has expired, and releasing it must not reduce the current count.
     if (index === -1) return;
@@ -111,7 +103,9 @@ export class SmoothWindow {
     own.amount -= amount;
     this.#total -= amount;
     if (own.amount === 0) this.#spans.splice(index, 1);
-    this.#level = Math.max(0, this.#level - amount);
+    // The part that has drained since then has already made room for other uses.
+    const undrained = Math.max(0, amount - (this.#drained - drained));
+    if (this.#level !== undefined) this.#level = Math.max(0, this.#level - undrained);
   }
 
   /** True if the counter is equivalent to a new one. */
@@ -128,13 +122,11 @@ export class SmoothWindow {
   }
 
   #windowReadyMs(amount: number, max: number): number {
-    const cap = max <= EXACT_UP_TO ? max : max + Math.floor(max / SLACK);
     let readyMs = 0;
     let left = this.#total;
     for (const span of this.#spans) {
-      if (left + amount > max) readyMs = Math.max(readyMs, span.startMs + this.#perMs);
-      if (left + amount > cap) readyMs = Math.max(readyMs, span.lastMs + this.#perMs);
       if (left + amount <= max) break;
+      readyMs = Math.max(readyMs, span.lastMs + this.#perMs);
       left -= span.amount;
     }
     return readyMs;
@@ -142,14 +134,30 @@ export class SmoothWindow {
 
   #bucketReadyMs(amount: number, max: number, burst: number | undefined, nowMs: number): number {
     if (burst === undefined) return 0;
-    this.#drain(max, nowMs);
-    const excess = this.#level + amount - burst;
+    const excess = this.#drain(max, burst, nowMs) + amount - burst;
     return excess <= ROUNDING ? 0 : nowMs + Math.max(1, Math.ceil((excess * this.#perMs) / max));
   }
 
-  #drain(max: number, nowMs: number): void {
-    const elapsedMs = nowMs - this.#levelAtMs;
-    this.#level = Math.max(0, this.#level - (elapsedMs * max) / this.#perMs);
+  /** Returns the bucket's level. */
+  #drain(max: number, burst: number, nowMs: number): number {
+    const level = this.#level ?? this.#refill(max, burst, nowMs);
+    const drained = ((nowMs - this.#levelAtMs) * max) / this.#perMs;
+    this.#drained += Math.min(level, drained);
+    this.#level = Math.max(0, level - drained);
     this.#levelAtMs = nowMs;
+    return this.#level;
+  }
+
+  /** Returns the highest level that the spans can have left, and sets `#levelAtMs` to its time. */
+  #refill(max: number, burst: number, nowMs: number): number {
+    let level = 0;
+    this.#levelAtMs = 0;
+    for (const { lastMs, amount } of this.#spans) {
+      const atMs = Math.min(lastMs, nowMs);
+      const left = Math.max(0, level - ((atMs - this.#levelAtMs) * max) / this.#perMs);
+      level = Math.min(burst, left + amount);
+      this.#levelAtMs = atMs;
+    }
+    return level;
   }
 }

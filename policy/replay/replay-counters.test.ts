@@ -59,11 +59,11 @@ describe('limits', () => {
     expect([99, 100, 100].map((now) => limits.take([burst], request(now)).ok)).toEqual([false, true, false]);
   });
 
-  test('the time window of a `window: fixed` rate limit starts at the first request', () => {
+  test('a `window: fixed` rate limit slides like any other', () => {
     const limits = new ReplayLimits();
     const fixed = limit({ window: 'fixed' });
-    const takes = [500, 600, 700, 800, 1499, 1500].map((now) => limits.take([fixed], request(now)));
-    expect(takes.map(({ ok }) => ok)).toEqual([true, true, true, false, false, true]);
+    const takes = [500, 600, 700, 800, 1499, 1500, 1501].map((now) => limits.take([fixed], request(now)));
+    expect(takes.map(({ ok }) => ok)).toEqual([true, true, true, false, false, true, false]);
     expect(takes[4]).toMatchObject({ retryAfterMs: 1 });
   });
 

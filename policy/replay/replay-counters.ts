@@ -1,7 +1,6 @@
 /** Implements in-memory limits and guards for replay, with the broker's counting algorithms so that results match. */
 
 import { periodOf } from '../counting/calendar-period.ts';
-import { FixedWindowCounter } from '../counting/fixed-window.ts';
 import { burstOf, SmoothWindow } from '../counting/smooth-window.ts';
 import type { DryRunOutcome, Guard, Limit, LimitCalendar } from '../decision.ts';
 import { counterSubject } from '../rule/counter-subject.ts';
@@ -79,10 +78,9 @@ export class ReplayLimits {
   }
 
   #counter(limit: Limit, request: CountedRequest): Counter {
-    const { id, window, perMs } = limit;
+    const { id, perMs } = limit;
     const subject = counterSubject(limit, request.spiffeId, request.key, request.onBehalfOf);
-    // A lifetime budget has no window, so the broker keeps a single count for it.
-    const name = JSON.stringify([id, subject, ...(perMs === undefined ? [] : [window, perMs])]);
+    const name = JSON.stringify([id, subject, perMs]);
     let counter = this.#counters.get(name);
     if (counter === undefined) {
       counter = newCounter(limit);
@@ -92,10 +90,10 @@ export class ReplayLimits {
   }
 }
 
-function newCounter({ calendar, perMs, window }: Limit): Counter {
+function newCounter({ calendar, perMs }: Limit): Counter {
   if (calendar !== undefined) return calendarCounter(calendar);
   if (perMs === undefined) return lifetimeCounter();
-  return window === 'fixed' ? fixedCounter(perMs) : smoothCounter(perMs);
+  return smoothCounter(perMs);
 }
 
 /** As in the broker, a period opens only once it has certainly begun. Until then, the earlier one is charged. */
@@ -125,20 +123,6 @@ function lifetimeCounter(): Counter {
       used += amount;
       return () => {
         used -= amount;
-      };
-    },
-  };
-}
-
-function fixedCounter(perMs: number): Counter {
-  const counter = new FixedWindowCounter(perMs);
-  return {
-    waitFor: (amount, { max }, now) => counter.waitFor(amount, max, now),
-    add: (amount, _limit, now) => {
-      const window = counter.windowAt(now);
-      window.consumed += amount;
-      return () => {
-        window.consumed -= amount;
       };
     },
   };

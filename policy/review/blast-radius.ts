@@ -1,7 +1,7 @@
 /** Computes an upper bound on the key use that a stolen workload identity permits during a period. */
 
 import { periodOf } from '../counting/calendar-period.ts';
-import { burstOf, EXACT_UP_TO } from '../counting/smooth-window.ts';
+import { burstOf } from '../counting/smooth-window.ts';
 import type { Limit, LimitCalendar } from '../decision.ts';
 import type { LoadedRule } from '../load/load-rule.ts';
 import type { Operation } from '../operations.ts';
@@ -96,14 +96,11 @@ function countPeriods(calendar: LimitCalendar, open: readonly Period[]): number 
   return names.size;
 }
 
-/** Returns the most that a limit admits in `spanMs`, from the guarantees of `SmoothWindow` and `FixedWindowCounter`. */
+/** Returns the most that a limit admits in `spanMs`, from the guarantee of `SmoothWindow`. */
 function maxUsageWithin(limit: Limit, spanMs: number): number {
-  const { max, perMs, window } = limit;
+  const { max, perMs } = limit;
   if (perMs === undefined) return max;
-  const windows = Math.ceil(spanMs / perMs);
-  // A window that started before the period can end at any time, which adds one more.
-  if (window === 'fixed') return max * (windows + 1);
-  const smooth = windows * (max <= EXACT_UP_TO ? max : Math.ceil(max * 1.05));
+  const smooth = max * Math.ceil(spanMs / perMs);
   const burst = burstOf(limit);
   return burst === undefined ? smooth : Math.min(smooth, burst + Math.floor((max * spanMs) / perMs));
 }

@@ -86,9 +86,7 @@ export const limit = z.strictObject({
   window: z
     .enum(['smooth', 'fixed'])
     .default(DEFAULT_LIMIT_WINDOW)
-    .describe(
-      '`smooth` is a sliding window: no interval of length `per` admits more than 1.1 × `max`. With `fixed`, each window starts at its first use. Budgets have no window.',
-    ),
+    .describe('Has no effect. With either value, no interval of length `per` admits more than `max`.'),
   burst: z
     .number()
     .int()

@@ -130,7 +130,7 @@ export async function openEnforcement(options: {
   if (raised > 0) differences.add('budget', 'of limits', undefined, raised);
   const writer = new SqliteWriter(store);
   const onError = (message: string, cause: unknown): void => log('error', message, { error: String(cause) });
-  const own = new MemoryLimits({ state: writer, history: index, startedMs: clock.steadyNow(), onError });
+  const own = new MemoryLimits({ state: writer, history: index, startedMs: clock.steadyNow() });
 
   const check = await recoverGuards(cluster === undefined ? guards : guardsInCluster(guards), {
     size: audit.size,

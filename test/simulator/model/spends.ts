@@ -147,8 +147,7 @@ export class Spends {
 
   #checkHour(use: Use, spent: Use[]): void {
     const { situation } = this.#model;
-    // A large smooth window admits 5% more.
-    const max = Math.floor(1.05 * HOURLY_MAX[use.workload]);
+    const max = HOURLY_MAX[use.workload];
     const since = use.at - HOUR + MINUTE;
     const within = spent.filter(({ at }) => at > since && at <= use.at);
     if (within.length <= max) return;

@@ -57,11 +57,11 @@ describe('MemoryLimits', () => {
     expect(limits.size).toBe(0);
   });
 
-  it('checks sliding-window rate limits synchronously, and fixed-window limits and lifetime budgets asynchronously', () => {
+  it('checks rate limits synchronously, and lifetime budgets asynchronously', () => {
     const limits = make();
     expect(limits.consume([charge(limit(1, 1000))], START)).toMatchObject({ ok: true });
     expect(limits.consume([charge(limit(1, undefined))], START)).toBeInstanceOf(Promise);
-    expect(limits.consume([charge(limit(1, 1000, { window: 'fixed' }))], START)).toBeInstanceOf(Promise);
+    expect(limits.consume([charge(limit(1, 1000, { window: 'fixed' }))], START)).toMatchObject({ ok: true });
   });
 
   it('counts each subject separately', async () => {
@@ -300,17 +300,14 @@ describe('MemoryLimits', () => {
         async (shapes, uses) => {
           const of = shapes.map(({ max, perMs, window }, i) => limit(max, perMs, { id: `l${i}`, window }));
           const limits = make();
-          const naive = of.map(() => new Map<string, { at: number; window: number }[]>());
-          const windows = of.map(() => new Map<string, number>());
+          const naive = of.map(() => new Map<string, { at: number }[]>());
           let now = START;
           for (const { gapMs, subject, givesBack } of uses) {
             now += gapMs;
-            const room = of.every(({ max, perMs, window }, i) => {
+            const room = of.every(({ max, perMs }, i) => {
               const log = naive[i]!.get(subject) ?? [];
               if (perMs === undefined) return log.length < max;
-              if (window === 'smooth') return log.filter(({ at }) => now - at < perMs).length < max;
-              const from = windows[i]!.get(subject) ?? Number.NEGATIVE_INFINITY;
-              return now - from >= perMs || log.filter((use) => use.window === from).length < max;
+              return log.filter(({ at }) => now - at < perMs).length < max;
             });
             const answer = await limits.consume(
               of.map((each) => charge(each, subject)),
@@ -322,15 +319,7 @@ describe('MemoryLimits', () => {
               await giveBack(answer);
               continue;
             }
-            of.forEach(({ perMs }, i) => {
-              // A fixed window starts with the first use that is not released.
-              const from = windows[i]!.get(subject);
-              if (perMs !== undefined && (from === undefined || now - from >= perMs))
-                windows[i]!.set(subject, now);
-              const log = naive[i]!.get(subject) ?? [];
-              log.push({ at: now, window: windows[i]!.get(subject) ?? 0 });
-              naive[i]!.set(subject, log);
-            });
+            for (const uses of naive) uses.getOrInsert(subject, []).push({ at: now });
           }
         },
       ),

@@ -1,14 +1,11 @@
 /** Enforces the policy's rate limits (windows, counted in memory) and budgets (in the state database). */
 
-import RateLimiterRes from 'rate-limiter-flexible/lib/RateLimiterRes.js';
-import { FixedWindowCounter } from '../../../../policy/counting/fixed-window.ts';
 import { burstOf, SmoothWindow, type UsageSpan } from '../../../../policy/counting/smooth-window.ts';
 import type { Limit } from '../../../../policy/decision.ts';
 import { Failure } from '../../../common/errors/failure.ts';
 import type { Refusal, ReservationStore, Write } from '../../../state/tables/writes.ts';
 import { budgetClaim, budgetsOf, budgetWaitMs, isBudget } from './budget-charges.ts';
 import type { Charge } from './charges.ts';
-import { FixedWindowLimiter } from './fixed-window.ts';
 
 export type Admission =
   | {
@@ -44,20 +41,17 @@ export interface MemoryLimitsOptions {
   readonly maxSubjectsPerLimit?: number | undefined;
   /** The maximum number of counters in total. Defaults to 262,144. */
   readonly maxSubjects?: number | undefined;
-  /** Called when a charge cannot be released, and so stays used. */
-  readonly onError?: ((message: string, cause: unknown) => void) | undefined;
 }
 
-type Counter = { readonly family: string } & (
-  | { readonly kind: 'smooth'; readonly smooth: SmoothWindow }
-  | { readonly kind: 'fixed'; readonly fixed: FixedWindowCounter }
-);
+interface Counter {
+  readonly family: string;
+  readonly window: SmoothWindow;
+}
 
 /** The request-independent data of a limit, computed once per policy. */
 interface Plan {
   readonly family: string;
   readonly burst: number | undefined;
-  readonly limiter: FixedWindowLimiter | undefined;
 }
 
 /** A window charge and its counter. `before` is the sum of the same request's earlier charges to that counter. */
@@ -79,9 +73,9 @@ const RESCAN_AFTER_MS = 1000;
  * cannot race. Its budgets are checked and charged in one store operation. The windows stay charged while that is
  * pending, which can refuse another request but never admits too many.
  *
- * Counters are keyed by the limit's id, period and window type. Changing `max` keeps the count; changing `per` or
- * `window` starts a new one. Fully recovered counters are evicted. If the table is full, new subjects get BUSY instead
- * of going uncounted. A per-limit cap stops one limit from filling the table.
+ * Counters are keyed by the limit's id and period, so changing `max` keeps the count. Fully recovered counters are
+ * evicted. If the table is full, new subjects get BUSY instead of going uncounted. A per-limit cap stops one limit from
+ * filling the table.
  */
 export class MemoryLimits {
   readonly #options: MemoryLimitsOptions;
@@ -120,29 +114,15 @@ export class MemoryLimits {
     const budgets = budgetsOf(charges);
     if (refusal !== undefined)
       return budgets.length === 0 ? refusal : this.#preferBudgetRefusal(refusal, charges);
-    const undo: (() => void)[] = [];
-    const answers: Promise<RateLimiterRes>[] = [];
-    for (const { charge, plan, counter } of steps) {
-      const { limit, amount } = charge;
-      if (counter.kind === 'smooth') {
-        const consumed = counter.smooth.consume(amount, limit.max, plan.burst, now);
-        undo.push(() => counter.smooth.refund(consumed));
-      } else {
-        const window = counter.fixed.windowAt(now);
-        answers.push(plan.limiter!.consumeFrom(window, amount));
-        undo.push(() => {
-          plan.limiter!.refund(window, amount).catch((cause: unknown) => {
-            this.#options.onError?.('a charge could not be released and stays used', cause);
-          });
-        });
-      }
-    }
+    const undo = steps.map(({ charge, plan, counter: { window } }) => {
+      const consumed = window.consume(charge.amount, charge.limit.max, plan.burst, now);
+      return () => window.refund(consumed);
+    });
     const release = (): void => {
       for (const step of undo.splice(0)) step();
     };
     const counted: Admission = { ok: true, returns: NO_WRITES, release };
-    if (answers.length === 0 && budgets.length === 0) return counted;
-    return this.#finishAdmission(answers, steps, counted, budgets, writes);
+    return budgets.length === 0 ? counted : this.#reserveBudgets(counted, budgets, writes);
   }
 
   /** Returns the refusal that `consume` would give, if any, without charging. */
@@ -152,29 +132,11 @@ export class MemoryLimits {
     return charges.some(isBudget) ? this.#preferBudgetRefusal(refusal, charges) : refusal;
   }
 
-  async #finishAdmission(
-    answers: readonly Promise<RateLimiterRes>[],
-    steps: readonly Step[],
+  async #reserveBudgets(
     counted: Admission & { readonly ok: true },
     budgets: readonly Charge[],
     writes: readonly Write[],
   ): Promise<Admission> {
-    const settled = await Promise.allSettled(answers);
-    const failed = settled.find((answer) => answer.status === 'rejected');
-    if (failed !== undefined) {
-      counted.release();
-      // The check in the same turn found capacity, so the limiter disagrees with it. Fail closed.
-      const cause: unknown = failed.reason;
-      throw new Failure('BUSY', 'the limits cannot be counted', {
-        cause:
-          cause instanceof RateLimiterRes
-            ? new Error(
-                `limiter of \`${steps[0]?.charge.limit.id}\` refused a charge that fits: ${cause.toString()}`,
-              )
-            : cause,
-      });
-    }
-    if (budgets.length === 0) return counted;
     const claims = budgets.map((charge) => budgetClaim(charge, this.#maxSubjectsPerLimit));
     let refusal: LimitRefusal | undefined;
     try {
@@ -260,25 +222,16 @@ export class MemoryLimits {
   }
 
   #waitFor({ charge, plan, counter, before }: Step, nowMs: number): number | undefined {
-    const { limit } = charge;
-    const amount = before + charge.amount;
-    return counter.kind === 'smooth'
-      ? counter.smooth.waitFor(amount, limit.max, plan.burst, nowMs)
-      : counter.fixed.waitFor(amount, limit.max, nowMs);
+    return counter.window.waitFor(before + charge.amount, charge.limit.max, plan.burst, nowMs);
   }
 
   #plan(limit: Limit): Plan {
     let plan = this.#plans.get(limit);
     if (plan === undefined) {
-      const { perMs, window } = limit;
+      const { perMs } = limit;
       if (!(limit.max >= 0) || (perMs !== undefined && !(perMs >= 1)))
         throw new TypeError(`limit \`${limit.id}\` has no usable numbers`);
-      plan = {
-        family: `${perMs ?? 'life'} ${window} ${limit.id}`,
-        burst: burstOf(limit),
-        limiter:
-          window === 'fixed' && perMs !== undefined ? new FixedWindowLimiter(limit.max, perMs) : undefined,
-      };
+      plan = { family: `${perMs ?? 'life'} ${limit.id}`, burst: burstOf(limit) };
       this.#plans.set(limit, plan);
     }
     return plan;
@@ -292,10 +245,7 @@ export class MemoryLimits {
     // Once the process has run for a whole window, all relevant usage is in memory.
     const isRemembered = nowMs - this.#options.startedMs < perMs;
     const history = isRemembered ? this.#usage(limit.id, subject, perMs, nowMs) : undefined;
-    const counter: Counter =
-      limit.window === 'smooth'
-        ? { family, kind: 'smooth', smooth: new SmoothWindow(perMs, history, nowMs) }
-        : { family, kind: 'fixed', fixed: new FixedWindowCounter(perMs, history, nowMs) };
+    const counter = { family, window: new SmoothWindow(perMs, history, nowMs) };
     this.#counters.set(name, counter);
     this.#subjects.set(family, (this.#subjects.get(family) ?? 0) + 1);
     return counter;
@@ -327,11 +277,7 @@ export class MemoryLimits {
         continue;
       }
       const [name, counter] = next.value;
-      const isIdle =
-        counter.kind === 'smooth'
-          ? counter.smooth.isIdle(this.#latestMs)
-          : counter.fixed.isIdle(this.#latestMs);
-      if (!isIdle) continue;
+      if (!counter.window.isIdle(this.#latestMs)) continue;
       this.#counters.delete(name);
       const left = this.#subjects.get(counter.family)! - 1;
       if (left === 0) this.#subjects.delete(counter.family);

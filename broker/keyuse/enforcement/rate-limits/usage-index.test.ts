@@ -354,7 +354,7 @@ describe('limits and restarts', () => {
         index.close(index.size, now);
       }
       const index = new UsageIndex(file);
-      now = START + 1000 + DAY + (window === 'smooth' ? DAY / 60 : 0) + 20_000;
+      now = START + 1000 + DAY + DAY / 60 + 20_000;
       await index.catchUp(log, now);
       const state = new SqliteWriter(new StateStore(':memory:'));
       const limits = new MemoryLimits({ state, history: index, startedMs: now });
