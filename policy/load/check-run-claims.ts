@@ -32,12 +32,13 @@ export function checkRunClaims(
     const { bind = [], covers, groups: of } = rule.dynamic.quorum;
     const at = ['rules', rule.index, 'quorum'];
     const binds = (claim: string): boolean => bind.some((name) => name.split(':').at(-1) === claim);
-    for (const name of bind.filter((one) => recorded?.includes(one) === false))
-      report.refuseUnlessActive(
+    for (const name of bind.filter((one) => recorded?.includes(one) === false)) {
+      report.refuseIfNew(
+        ['unrecorded-bind', rule.id, name],
         [...at, 'bind'],
-        0,
         `no token issuer or hardware source records the claim ${quoteSource(name)}: ${RECORD_HINT}`,
       );
+    }
     for (const name of PER_ATTEMPT.filter(binds))
       report.warn(
         [...at, 'bind'],
@@ -71,22 +72,23 @@ function checkLinks(
   sources: readonly EvidenceSource[],
   report: Report,
 ): void {
-  for (const [i, { alsoActsAs = [] }] of approvers.entries()) {
+  for (const [i, { id, alsoActsAs = [] }] of approvers.entries()) {
     for (const [k, { issuer, claim }] of alsoActsAs.entries()) {
       const at = ['approvers', i, 'alsoActsAs', k];
       const source = sources.find((one) => one.issuer === issuer);
-      if (source === undefined)
-        report.refuseUnlessActive(
+      if (source === undefined) {
+        report.refuseIfNew(
+          ['unknown-link', id, issuer],
           [...at, 'issuer'],
-          0,
-          `lastmile.yaml has no issuer ${quoteSource(issuer)}, so this link would never match`,
+          `lastmile.yaml has no issuer ${quoteSource(issuer)}, so this link would never match: correct or remove it`,
         );
-      else if (!source.claims.includes(claim))
-        report.refuseUnlessActive(
+      } else if (!source.claims.includes(claim)) {
+        report.refuseIfNew(
+          ['unknown-link', id, issuer, claim],
           [...at, 'claim'],
-          0,
           `${issuer} does not record the claim ${quoteSource(claim)}: ${RECORD_HINT}`,
         );
+      }
     }
   }
 }

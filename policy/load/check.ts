@@ -22,10 +22,11 @@ export function checkPolicy(bytes: Uint8Array, options: PolicyOptions = {}): Pol
   return describeCheck(loadPolicy(bytes, options), options);
 }
 
-/** Like `checkPolicy`, for a policy that was already loaded with these options. */
+/** Like `checkPolicy`, for a policy that was already loaded with these options. Tolerated findings become warnings. */
 export function describeCheck(
-  { issues, warnings, omittedWarnings, rules, roles }: LoadedPolicy,
+  { issues, warnings, omittedWarnings = 0, tolerated, rules, roles }: LoadedPolicy,
   options: Pick<PolicyOptions, 'administrators'>,
+  omittedFindings = 0,
 ): PolicyCheck {
   if (issues.length > 0) return { issues, warnings, summary: undefined };
   const denyRules = rules.filter((rule) => rule.effect === 'deny').length;
@@ -34,8 +35,8 @@ export function describeCheck(
     Number((options.administrators?.length ?? 0) > 0);
   return {
     issues,
-    warnings,
-    omittedWarnings,
+    warnings: [...tolerated.map(({ issue }) => issue), ...warnings],
+    omittedWarnings: omittedWarnings + omittedFindings || undefined,
     summary: { allowRules: rules.length - denyRules, denyRules, roles: ownRoles },
   };
 }

@@ -12,6 +12,7 @@ import { PatternIndex } from '../rule/pattern-index.ts';
 import { MAX_CLOCK_UNCERTAINTY_MS } from '../rule/windows.ts';
 import type { PolicyDocument } from '../schema/schema.ts';
 import { roleMethodMatches } from '../schema/vocabulary.ts';
+import { type Finding, withLikelyCauses } from '../source/finding.ts';
 import { Report } from '../source/report.ts';
 import type { YamlPath } from '../source/source.ts';
 import { quoteSource, type SourceIssue } from '../source/source-issue.ts';
@@ -52,7 +53,7 @@ export interface PolicyOptions extends KnownNames, PolicyFileNames {
   readonly administrators?: readonly string[] | undefined;
   /** Unix milliseconds. If set, expired rules warn, and a dry run that has ended or ends too late is an error. */
   readonly now?: number | undefined;
-  /** True for the active policy. Errors that a stored policy may have are tolerated, so an upgrade causes no outage. */
+  /** True for a policy that is or was active, whose findings are all tolerated. For a change, see change.ts. */
   readonly isInForce?: boolean | undefined;
 }
 
@@ -67,8 +68,8 @@ export interface LoadedPolicy {
   readonly warnings: readonly SourceIssue[];
   /** How many more warnings there are, if any. */
   readonly omittedWarnings?: number | undefined;
-  /** Errors that were tolerated because the policy is already active. */
-  readonly tolerated: readonly SourceIssue[];
+  /** The findings that did not refuse the policy, because it is active or the active one has them too. */
+  readonly tolerated: readonly Finding[];
   readonly rules: readonly LoadedRule[];
   readonly roles: readonly LoadedRole[];
   readonly weights: readonly LoadedWeight[];
@@ -101,7 +102,13 @@ export function loadPolicy(bytes: Uint8Array, options: PolicyOptions = {}): Load
 
 /** Loads the result of `composePolicy`, for callers that also need the document as written. */
 export function loadComposed(composed: ComposedPolicy, options: PolicyOptions = {}): LoadedPolicy {
-  const refused = (issues: readonly SourceIssue[]): LoadedPolicy => ({
+  const loaded = loadWithFindings(composed, options);
+  if (options.isInForce === true || loaded.tolerated.length === 0) return loaded;
+  return refusedPolicy(loaded.tolerated.map(({ issue }) => issue));
+}
+
+export function refusedPolicy(issues: readonly SourceIssue[]): LoadedPolicy {
+  return {
     issues,
     warnings: [],
     tolerated: [],
@@ -120,11 +127,14 @@ export function loadComposed(composed: ComposedPolicy, options: PolicyOptions = 
     limitUsers: new Map(),
     namedLimits: [],
     maxClockDoubtMs: 0,
-  });
-  if (!composed.ok) return refused(composed.issues);
+  };
+}
+
+/** Leaves every finding in `tolerated`, for the caller to judge. */
+export function loadWithFindings(composed: ComposedPolicy, options: PolicyOptions): LoadedPolicy {
+  if (!composed.ok) return refusedPolicy(composed.issues);
 
   const report = new Report(composed.places, options.isInForce === true);
-  (options.isInForce === true ? report.tolerated : report.issues).push(...composed.nearMisses);
   const { document, tenants } = composed;
   const tenantOf = (id: string): Tenant | undefined => tenants.find((tenant) => isIdOf(tenant, id));
   const operators = [
@@ -192,7 +202,7 @@ export function loadComposed(composed: ComposedPolicy, options: PolicyOptions = 
     checkGuessLimits(keys, rules, report);
     checkRunClaims(rules, approvers, options.evidenceSources, report);
   }
-  if (report.issues.length > 0) return refused(report.issues);
+  if (report.issues.length > 0) return refusedPolicy(withLikelyCauses(report.issues, composed.nearMisses));
   warnOfUnguardedMethods(lifecycle, report);
   const limitUsers = loadLimitUsers([...limits.keys()], rules, report);
   const overlaps = new TermOverlaps(rules, options.now);
@@ -203,7 +213,7 @@ export function loadComposed(composed: ComposedPolicy, options: PolicyOptions = 
     issues: [],
     warnings: report.warnings,
     omittedWarnings: report.omittedWarnings || undefined,
-    tolerated: report.tolerated,
+    tolerated: [...composed.nearMisses, ...report.findings],
     rules,
     roles,
     weights,

@@ -9,22 +9,23 @@ import type { Report } from '../source/report.ts';
 export function checkPeople({ roles, approvers }: PolicyDocument, prefix: string, report: Report): void {
   const people = parseSpiffeIdPattern(`${prefix}/**`);
   const isPerson = (text: string) => patternsOverlap(parseSpiffeIdPattern(text), people);
-  for (const [i, { members, allow }] of roles.entries())
-    if (members.some(isPerson) && allow.methods.some((one) => roleMethodMatches(one, POLICY_CHOOSING_METHOD)))
-      report.refuseUnlessActive(
-        ['roles', i, 'members', members.findIndex(isPerson)],
-        0,
+  for (const [i, { id, members, allow }] of roles.entries()) {
+    if (!allow.methods.some((one) => roleMethodMatches(one, POLICY_CHOOSING_METHOD))) continue;
+    for (const member of members.filter(isPerson)) {
+      report.refuseIfNew(
+        ['person-chooses-policy', id, member],
+        ['roles', i, 'members', members.indexOf(member)],
         `a role with ${POLICY_CHOOSING_METHOD} is as powerful as an administrator, so it cannot have members under ${prefix} (\`people_ca\`): list only the methods that they need`,
       );
-  for (const [i, { spiffeId, alsoRequestsAs = [] }] of approvers.entries())
-    if (
-      spiffeId !== undefined &&
-      isPerson(spiffeId) &&
-      alsoRequestsAs.every((id) => id.startsWith(`${prefix}/`))
-    )
-      report.refuseUnlessActive(
-        ['approvers', i, 'spiffeId'],
-        0,
-        'add this approver’s login ID to `alsoRequestsAs`, or they could approve their own requests',
-      );
+    }
+  }
+  for (const [i, { id, spiffeId, alsoRequestsAs = [] }] of approvers.entries()) {
+    if (spiffeId === undefined || !isPerson(spiffeId)) continue;
+    if (alsoRequestsAs.some((other) => !other.startsWith(`${prefix}/`))) continue;
+    report.refuseIfNew(
+      ['approver-without-login', spiffeId, id],
+      ['approvers', i, 'spiffeId'],
+      'add this approver’s login ID to `alsoRequestsAs`, or they could approve their own requests',
+    );
+  }
 }

@@ -90,7 +90,7 @@ describe('typographic mistakes', () => {
   it('still loads an already active policy with the ambiguous number `10.000`, and reports its line', () => {
     expect(load(limit('10.000'), { isInForce: true })).toMatchObject({
       issues: [],
-      tolerated: [{ line: 7 }],
+      tolerated: [{ issue: { line: 7 } }],
     });
   });
 

@@ -1,25 +1,27 @@
 /** Collects errors and warnings, with their source positions, while a policy loads. */
 
+import { type Finding, valueFindingId } from './finding.ts';
 import type { YamlPath, YamlSource } from './source.ts';
 import { nearestName, type SourceIssue } from './source-issue.ts';
 
 export const MAX_ISSUES = 50;
 
-export type SourceLocator = Pick<YamlSource, 'issue' | 'issueWithin'>;
+export type SourceLocator = Pick<YamlSource, 'issue' | 'issueWithin' | 'valueAt'>;
 
 export class Report {
   readonly issues: SourceIssue[] = [];
   readonly warnings: SourceIssue[] = [];
-  /** Errors that were tolerated because the policy is already active. */
-  readonly tolerated: SourceIssue[] = [];
+  /** Has no maximum, because a finding that is left out could be a new one. */
+  readonly findings: Finding[] = [];
+  /** True if the policy is or was active. */
+  readonly isActive: boolean;
   omittedWarnings = 0;
   readonly #warningsByField = new Map<string, number>();
   readonly #source: SourceLocator;
-  readonly #isActive: boolean;
 
   constructor(source: SourceLocator, isActive: boolean) {
     this.#source = source;
-    this.#isActive = isActive;
+    this.isActive = isActive;
   }
 
   refuse(path: YamlPath, message: string, expected?: string): void {
@@ -42,19 +44,19 @@ export class Report {
     if (this.issues.length < MAX_ISSUES) this.issues.push(this.#source.issueWithin(path, offset, message));
   }
 
-  /** Like `refuseWithin`, for errors that a stored policy may have. They are tolerated in an active policy. */
-  refuseUnlessActive(path: YamlPath, offset: number, message: string): void {
-    const found = this.#isActive ? this.tolerated : this.issues;
-    if (found.length < MAX_ISSUES) found.push(this.#source.issueWithin(path, offset, message));
-  }
-
   /**
-   * Reports a finding: an error that a stored policy may have, so it is tolerated in an active policy.
-   * @param id names the kind of finding and the ids that it concerns, and has no position, so that edits elsewhere keep it
+   * Reports a finding. It refuses a change unless the active policy has it too, and never stops later checks.
+   * @param id the kind, then the ids of its one or two rules, then whatever else tells it from another finding; no positions
+   * @param message includes the edit, because an alarm prints it
    */
   refuseIfNew(id: readonly string[], path: YamlPath, message: string): void {
-    const found = this.#isActive ? this.tolerated : this.issues;
-    if (id.length > 0 && found.length < MAX_ISSUES) found.push(this.#source.issue(path, message));
+    this.findings.push({ id, issue: this.#source.issue(path, message) });
+  }
+
+  /** Reports a finding inside a string, `offset` code units from its start. Any edit of the string makes it new. */
+  refuseWithinIfNew(path: YamlPath, offset: number, message: string): void {
+    const id = valueFindingId('within', this.#source, path);
+    this.findings.push({ id, issue: this.#source.issueWithin(path, offset, message) });
   }
 
   /** Each field has its own maximum, so that many unknown workloads cannot hide a warning about a quorum. */

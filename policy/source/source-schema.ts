@@ -1,6 +1,7 @@
 /** Validates a YAML file against a Zod schema, and reports errors with their source positions. */
 
 import { z } from 'zod';
+import type { Finding } from './finding.ts';
 import { NO_SEPARATORS } from './near-misses.ts';
 import { formatPath, type YamlPath, type YamlSource } from './source.ts';
 import { nearestName, quoteSource, type SourceIssue } from './source-issue.ts';
@@ -12,7 +13,7 @@ interface ReadSourceOptions {
   /** Names reserved for later versions. They are rejected as unsupported, never ignored. */
   readonly notYet?: ReadonlySet<string> | undefined;
   /** Receives the near misses of an otherwise valid file. If unset, near misses are errors. */
-  readonly nearMisses?: SourceIssue[] | undefined;
+  readonly nearMisses?: Finding[] | undefined;
   /** Matches the paths, such as `tokens[0].pin`, whose values no message may quote. */
   readonly secrets?: RegExp | undefined;
   /** Validated instead of the file's value. It may only omit entries, so that errors keep their positions. */
@@ -35,13 +36,14 @@ export function readSource<S extends z.ZodType>(
     return expected !== undefined && !(expected instanceof z.ZodUnknown) && !PROSE.includes(path.at(-1));
   });
   if (parsed.success && (nearMisses.length === 0 || options.nearMisses !== undefined)) {
-    options.nearMisses?.push(...nearMisses);
+    for (const one of nearMisses) options.nearMisses?.push(one);
     return { ok: true, value: parsed.data };
   }
+  const first = nearMisses.slice(0, MAX_ISSUES).map(({ issue }) => issue);
   const others = zodIssuesToPositions(source, schema, parsed.error?.issues ?? [], options).filter(
-    ({ path }) => !nearMisses.some((one) => one.path === path),
+    ({ path }) => !first.some((one) => one.path === path),
   );
-  return { ok: false, issues: [...nearMisses, ...others] };
+  return { ok: false, issues: [...first, ...others] };
 }
 
 /** Returns at most `MAX_ISSUES` issues, in file order. */

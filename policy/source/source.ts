@@ -19,6 +19,7 @@ import {
   Parser,
 } from 'yaml';
 import { decodeText, InputFileError } from '../../broker/common/text/decode.ts';
+import { type Finding, valueFindingId } from './finding.ts';
 import { ItemCounter, type ItemLimits, type LexemeType } from './item-counter.ts';
 import { mayHaveNearMiss, specialIndent, tabIndent, valueNearMiss, withCause } from './near-misses.ts';
 import { quoteSource, type SourceIssue } from './source-issue.ts';
@@ -122,16 +123,17 @@ export class YamlSource {
   }
 
   /** Finds values that parse but are probably unintended. `applies` returns false where any value is plausible. */
-  nearMisses(applies: (path: YamlPath, value: unknown) => boolean): SourceIssue[] {
-    const found: SourceIssue[] = [];
+  nearMisses(applies: (path: YamlPath, value: unknown) => boolean): Finding[] {
+    const found: Finding[] = [];
     const visit = ({ at = 0, parts }: Place, value: unknown, path: YamlPath): void => {
       for (const [i, part] of (parts ?? []).entries()) {
         const step = part.name ?? i;
         visit(part, (value as Readonly<Record<string | number, unknown>>)[step], [...path, step]);
       }
       const why = valueNearMiss(value, this.#text.slice(at, at + 16));
-      if (why === undefined || found.length >= MAX_ISSUES || !applies(path, value)) return;
-      found.push({ ...this.issue(path, ''), message: `${quoteSource(formatPath(path))} ${why}` });
+      if (why === undefined || !applies(path, value)) return;
+      const issue = { ...this.issue(path, ''), message: `${quoteSource(formatPath(path))} ${why}` };
+      found.push({ id: valueFindingId('near-miss', this, path), issue });
     };
     if (mayHaveNearMiss(this.#text)) visit(this.#root, this.value, []);
     return found;

@@ -7,6 +7,7 @@ import {
   type TenantFileDocument,
   tenantFileSchema,
 } from '../schema/schema.ts';
+import type { Finding } from '../source/finding.ts';
 import { Report, type SourceLocator } from '../source/report.ts';
 import { parseYamlSource, type YamlPath, type YamlSource } from '../source/source.ts';
 import { quoteSource, type SourceIssue } from '../source/source-issue.ts';
@@ -30,8 +31,7 @@ interface Composed {
   /** Maps paths in the merged document to their source files. */
   readonly places: SourceLocator;
   readonly tenants: readonly Tenant[];
-  /** A stored policy may have these, so they do not refuse a policy that is already active. */
-  readonly nearMisses: readonly SourceIssue[];
+  readonly nearMisses: readonly Finding[];
 }
 
 export type ComposedPolicy = Composed | { readonly ok: false; readonly issues: readonly SourceIssue[] };
@@ -50,7 +50,7 @@ export function composePolicy(bytes: Uint8Array, names: PolicyFileNames, maxByte
   const parsed = parseYamlSource(platform, { file: names.file, maxBytes });
   if (!parsed.ok) return parsed;
   const { source } = parsed;
-  const nearMisses: SourceIssue[] = [];
+  const nearMisses: Finding[] = [];
   const read = readSource(source, policySchema, { notYet: RESERVED_POLICY_NAMES, nearMisses });
   if (!read.ok) return read;
   const document = read.value;
@@ -97,7 +97,7 @@ export function tenantFileName({ file = '<input>', tenantFiles }: PolicyFileName
 function readTenantFile(
   bytes: Uint8Array,
   file: string,
-  nearMisses: SourceIssue[],
+  nearMisses: Finding[],
 ): Part | { readonly issues: readonly SourceIssue[] } {
   const parsed = parseYamlSource(bytes, { file, maxBytes: MAX_TENANT_BYTES });
   if (!parsed.ok) return parsed;
@@ -156,6 +156,10 @@ function placesIn(parts: readonly Part[], platform: YamlSource): SourceLocator {
     issue(path, ...more) {
       const [source, own] = find(path);
       return source.issue(own, ...more);
+    },
+    valueAt(path) {
+      const [source, own] = find(path);
+      return source.valueAt(own);
     },
     issueWithin(path, ...more) {
       const [source, own] = find(path);

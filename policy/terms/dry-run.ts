@@ -43,7 +43,7 @@ function loadDryRunEnd(
     report.refuse([...path, 'until'], '`mode: observe` needs an end time', '`until`, at most 14 days away');
   }
   checkDryRunScope(rule, path, patterns, report);
-  if (until !== undefined && now !== undefined) {
+  if (until !== undefined && now !== undefined && !report.isActive) {
     if (until <= now && !isTenant) report.refuse([...path, 'until'], 'the end of `mode: observe` has passed');
     else if (until - now > MAX_DRY_RUN_MS) {
       report.refuse([...path, 'until'], 'the end of `mode: observe` is more than 14 days away');

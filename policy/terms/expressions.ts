@@ -27,7 +27,7 @@ export function checkExpression(
   if (!compiled.ok) {
     const { offset, message } = compiled;
     const words = `invalid expression: ${message}${positionSuffix(text, offset)}`;
-    if (compiled.isFactError === true) report.refuseUnlessActive(path, offset, words);
+    if (compiled.isFactError === true) report.refuseWithinIfNew(path, offset, words);
     else report.refuseWithin(path, offset, words);
     return;
   }

@@ -25,10 +25,12 @@ export interface PolicyVersions {
   /** True after a recovery, while the policy file cannot bring back an earlier policy. */
   readonly isHeld?: boolean;
   readonly voidWarning?: string | undefined;
+  /** Set if the active policy has errors that an older release accepted. */
+  readonly findingsWarning?: string | undefined;
   /** Returns what a policy that was just activated or staged grants beyond the one before it. */
   gainsOf(hash: string): GainsByReader | undefined;
-  /** Returns the errors and warnings for a candidate policy, checked against the names that this broker knows. */
-  check(content: Uint8Array, file: string): Promise<PolicyCheck>;
+  /** Returns the errors and warnings for a candidate policy, as a change of `before` or else the active one. */
+  check(content: Uint8Array, file: string, before?: Uint8Array): Promise<PolicyCheck>;
   /** Reloads the policy file. @throws Failure listing the file's errors */
   reload(): Promise<{ readonly hash: string }>;
   /** Returns why the edit was not recorded, or undefined. `audit` writes its entry, and returns the leaf index. */
@@ -158,7 +160,7 @@ export function servePolicies(
     const gains = policies().gainsOf(value.hash)?.operator;
     return {
       policyHash: value.hash,
-      warning: policies().voidWarning,
+      warning: [policies().voidWarning, policies().findingsWarning].filter(Boolean).join('; '),
       gains: gains && firstGains(gains),
       unchanged: value.hash === before,
       log: position(leafIndex),

@@ -72,13 +72,16 @@ export function serveTenants({ serve, change, position }: OperatorMethods, servi
   /** Checks against the platform policy only, so that errors reveal nothing about other tenants. */
   async function check(file: TenantFile, name: string): Promise<readonly SourceIssue[]> {
     const { platform, files } = splitPolicy((await activePolicy()).bytes);
-    const alone = joinPolicy({ platform, files: files.map((one) => ({ ...one, bytes: new Uint8Array() })) });
+    const emptied = files.map((one) =>
+      one.tenant === file.tenant ? one : { ...one, bytes: new Uint8Array() },
+    );
+    const alone = joinPolicy({ platform, files: emptied });
     const own = (found: readonly SourceIssue[]): SourceIssue[] =>
       found
         .filter((issue) => issue.file === tenantFileName({ file: WHOLE }, file.tenant))
         .map((issue) => ({ ...issue, file: name }));
     try {
-      const { issues, warnings } = await policies().check(withTenantFile(alone, file, name), WHOLE);
+      const { issues, warnings } = await policies().check(withTenantFile(alone, file, name), WHOLE, alone);
       if (issues.length === 0) return own(warnings);
       throw own(issues).length > 0
         ? new PolicyError(own(issues))

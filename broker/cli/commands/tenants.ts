@@ -3,16 +3,17 @@
 import type { Command } from 'commander';
 import { diffPolicies } from '../../../policy/diff/diff.ts';
 import { gainsOf, type PolicyGains, UNKNOWN_GAINS } from '../../../policy/diff/gains.ts';
-import { checkPolicy } from '../../../policy/load/check.ts';
-import { MAX_POLICY_BYTES } from '../../../policy/load/load.ts';
+import { loadWithFindings, MAX_POLICY_BYTES } from '../../../policy/load/load.ts';
 import { TENANT_ID } from '../../../policy/schema/tenant-schema.ts';
 import { formatSourceIssue, PolicyError } from '../../../policy/source/source-issue.ts';
+import { composePolicy } from '../../../policy/tenants/compose.ts';
 import { MAX_TENANT_BYTES, splitPolicy, withTenantFile } from '../../../policy/tenants/parts.ts';
 import type { ControlClient } from '../../client/control-client.ts';
 import { CliError, EXIT } from '../../common/errors/cli-error.ts';
 import type { Confirmation__Output } from '../../proto/gen/lastmile/v1/Confirmation.ts';
 import type { SetTenantPolicyResponse__Output } from '../../proto/gen/lastmile/v1/SetTenantPolicyResponse.ts';
 import { readFileBytes, writeOutput } from '../input/files.ts';
+import { warnOfFindings } from '../input/policy-file.ts';
 import { CONTROL } from '../runner/connections.ts';
 import { commandsOf, type Input } from '../runner/runner.ts';
 import { OUT, REASON } from '../shared/common-options.ts';
@@ -201,8 +202,18 @@ function addCompose(tenants: Command, context: CliContext): void {
               { tenant, bytes: await readFileBytes(context, name, MAX_TENANT_BYTES) },
               name,
             );
-          const { issues } = checkPolicy(whole, { file, tenantFiles, now: Date.now() });
+          // Only a broker knows which findings its active policy has.
+          const now = Date.now();
+          const { issues, tolerated } = loadWithFindings(
+            composePolicy(whole, { file, tenantFiles }, MAX_POLICY_BYTES),
+            { now },
+          );
           if (issues.length > 0) throw new PolicyError(issues);
+          warnOfFindings(
+            context,
+            flags.out ?? file,
+            tolerated.map(({ issue }) => issue),
+          );
         } catch (cause) {
           if (!(cause instanceof PolicyError)) throw cause;
           throw new CliError(EXIT.failed, `the policy is invalid:\n${cause.message}`, { cause });
@@ -225,7 +236,8 @@ function composedGains(given: Uint8Array, composed: Uint8Array): PolicyGains {
   for (const { tenant } of splitPolicy(composed).files) {
     if (!present.has(tenant)) before = withTenantFile(before, { tenant, bytes: Buffer.from('version: 1\n') });
   }
-  const compared = diffPolicies(before, composed, { before: { isInForce: true }, now: Date.now() });
+  const lenient = { isInForce: true };
+  const compared = diffPolicies(before, composed, { before: lenient, after: lenient, now: Date.now() });
   return compared.ok ? gainsOf(compared.diff) : UNKNOWN_GAINS;
 }
 

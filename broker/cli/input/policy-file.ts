@@ -9,15 +9,41 @@ import {
   MAX_POLICY_BYTES,
   type PolicyOptions,
 } from '../../../policy/load/load.ts';
-import { PolicyError } from '../../../policy/source/source-issue.ts';
+import { formatSourceIssue, PolicyError, type SourceIssue } from '../../../policy/source/source-issue.ts';
+import { lastmile } from '../../common/command-hint.ts';
 import { CliError, EXIT } from '../../common/errors/cli-error.ts';
 import type { CliContext } from '../shared/context.ts';
 import { readFileBytes } from './files.ts';
 
 /** @throws CliError listing every error in the policy */
 export async function policyOf(context: CliContext, file: string): Promise<PolicySet> {
-  const { loaded, hash } = loadedPolicy(await readFileBytes(context, file, MAX_POLICY_BYTES), { file });
+  const { loaded, hash } = await readPolicyToJudge(context, file);
   return compileLoadedPolicy(loaded, hash);
+}
+
+/** The file may be, or have been, an active policy, so its findings only warn. @throws CliError listing every error */
+export async function readPolicyToJudge(
+  context: CliContext,
+  file: string,
+  administrators?: readonly string[],
+): Promise<ReturnType<typeof loadedPolicy>> {
+  const bytes = await readFileBytes(context, file, MAX_POLICY_BYTES);
+  const read = loadedPolicy(bytes, { file, administrators, isInForce: true });
+  warnOfFindings(
+    context,
+    file,
+    read.loaded.tolerated.map(({ issue }) => issue),
+  );
+  return read;
+}
+
+export function warnOfFindings(context: CliContext, file: string, findings: readonly SourceIssue[]): void {
+  const [first] = findings;
+  if (first === undefined) return;
+  const more = `; ${lastmile`policy check ${file}`} prints all ${findings.length}`;
+  context.warn?.(
+    `a broker accepts this error only if its active policy has it: ${formatSourceIssue(first)}${findings.length > 1 ? more : ''}`,
+  );
 }
 
 /** Validates a policy without compiling it. @throws CliError listing every error */

@@ -84,7 +84,11 @@ function loadRules(trust: z.output<typeof trustSchema>, places: YamlSource): Loa
   const rules = trust.rules.map((rule) => ({ ...rule, keys: [trust.key], operations: [trust.operation] }));
   const written = { version: 1, rules, groups: trust.groups, approvers: trust.approvers };
   const document = policySchema.parse(written);
-  const policy = loadComposed({ ok: true, document, written, places, tenants: [], nearMisses: [] });
+  // The rules are an excerpt, widened to this key, of a policy that may have findings.
+  const policy = loadComposed(
+    { ok: true, document, written, places, tenants: [], nearMisses: [] },
+    { isInForce: true },
+  );
   if (policy.issues.length > 0) throw invalid(policy.issues);
   return policy;
 }

@@ -289,12 +289,12 @@ describe('the active policy', () => {
     rows.settle(activated);
     const held = await open();
     expect(held.current.hash).toBe(hashOf(NEVER));
-    expect(held.tolerated).toMatchObject([
+    expect(held.tolerated.first).toMatchObject([
       { line: 12, message: expect.stringContaining('is never equal to a string') },
     ]);
     await writeFile(file, NEVER.replace('[sign]', '[sign, verify]'));
-    await expect(held.reload()).rejects.toThrow('is never equal to a string');
-    expect(held.current.hash).toBe(hashOf(NEVER));
+    await held.reload();
+    expect(held.tolerated.count).toBe(1);
     await expectRemedy(
       'policy-outdated',
       () => outdatedPolicyAlarms(held.tolerated),
@@ -303,7 +303,7 @@ describe('the active policy', () => {
         await held.reload();
       },
     );
-    expect(held.tolerated).toEqual([]);
+    expect(held.tolerated).toEqual({ first: [], count: 0 });
     // The diff is audited even though the previous policy would no longer load.
     expect(log.entries.at(-1)?.detail).toMatchObject({
       differences: expect.arrayContaining(['rule evil removed']),

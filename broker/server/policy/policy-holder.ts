@@ -6,11 +6,16 @@
 import { compileLoadedPolicy } from '../../../policy/decide/compile.ts';
 import type { PolicySet } from '../../../policy/decision.ts';
 import type { GainsByReader } from '../../../policy/diff/gains.ts';
+import { readPolicyChange } from '../../../policy/load/change.ts';
 import { describeCheck, type PolicyCheck } from '../../../policy/load/check.ts';
 import type { KnownNames } from '../../../policy/load/lint-rules.ts';
-import { type LoadedPolicy, loadComposed, loadPolicy, MAX_POLICY_BYTES } from '../../../policy/load/load.ts';
+import {
+  type LoadedPolicy,
+  loadPolicy,
+  MAX_POLICY_BYTES,
+  type PolicyOptions,
+} from '../../../policy/load/load.ts';
 import { formatSourceIssue, PolicyError, type SourceIssue } from '../../../policy/source/source-issue.ts';
-import { composePolicy } from '../../../policy/tenants/compose.ts';
 import type { PolicyProposal } from '../../api/control/policy-service.ts';
 import { loadPolicyCode } from '../../api/wire/certificate-code.ts';
 import type { ChangeApprovals, Clearance } from '../../approvals/governed-change.ts';
@@ -35,6 +40,13 @@ import {
   type PolicyLog,
   readAnnouncedEdits,
 } from './activations.ts';
+import {
+  outdatedMessage,
+  type ToleratedFindings,
+  toleratedBy,
+  type WithFirstFindings,
+  withFirstFindings,
+} from './first-findings.ts';
 import {
   type PolicyHistoryStore,
   policyHash,
@@ -92,8 +104,7 @@ export interface SharedStart {
   readonly note: ActivationNote;
 }
 
-export interface CompiledPolicy {
-  readonly loaded: LoadedPolicy;
+export interface CompiledPolicy extends WithFirstFindings {
   readonly policy: PolicySet;
 }
 
@@ -101,11 +112,12 @@ export function compileActivePolicy(
   bytes: Uint8Array,
   names: Pick<PolicyHolderOptions, 'file' | 'administrators' | 'trustDomain'>,
 ): CompiledPolicy {
-  const loaded = loadPolicy(bytes, { ...names, isInForce: true });
-  return { loaded, policy: compileLoadedPolicy(loaded, policyHash(bytes)) };
+  const first = withFirstFindings(loadPolicy(bytes, { ...names, isInForce: true }));
+  return { ...first, policy: compileLoadedPolicy(first.loaded, policyHash(bytes)) };
 }
 
 const RETRY_MS = 1000;
+const DAY_MS = 86_400_000;
 
 /**
  * Applies changes one at a time. An invalid file leaves the old policy active, and is audited and shown in `status`.
@@ -135,8 +147,7 @@ export class PolicyHolder {
   #watched: WatchedFiles | undefined;
   #reloadTimer: NodeJS.Timeout | undefined;
   readonly #changes = new SerialWork();
-  /** Issues in the active policy that would be errors in a new one. */
-  #tolerated: readonly SourceIssue[] = [];
+  #tolerated: ToleratedFindings;
   /** Caches the result of `ruleIssues` until its inputs change. */
   #ruleIssues: { readonly cacheKey: string; readonly rules: readonly SourceIssue[] } = {
     cacheKey: '',
@@ -145,10 +156,11 @@ export class PolicyHolder {
   #isClosed = false;
   readonly #listeners: (() => void)[] = [];
 
-  private constructor(options: PolicyHolderOptions, policy: PolicySet) {
+  private constructor(options: PolicyHolderOptions, compiled: CompiledPolicy) {
     this.#options = options;
-    this.#policy = policy;
-    this.#seenHash = policy.hash;
+    this.#policy = compiled.policy;
+    this.#seenHash = compiled.policy.hash;
+    this.#tolerated = toleratedBy(compiled);
   }
 
   /**
@@ -166,37 +178,23 @@ export class PolicyHolder {
     const handedOver = compiled && last && (await history.read(last.hash));
     // No requests are being served yet, so compile on the main thread.
     const bytes = shared?.bytes ?? governed ?? handedOver ?? (await fileUnlessHeld(options, last?.hash));
-    const { loaded, policy } =
+    const offered =
       compiled?.policy.hash === policyHash(bytes) ? compiled : compileActivePolicy(bytes, names);
+    const { kept, differences = [] } = await checkAtStart(options, bytes, last?.hash);
+    const chosen = kept === undefined ? offered : compileActivePolicy(kept, names);
+    const { policy } = chosen;
     await loadPolicyCode(policy);
-    await history.keep(bytes);
-    const holder = new PolicyHolder(options, policy);
+    await history.keep(kept ?? bytes);
+    const holder = new PolicyHolder(options, chosen);
     holder.#recorded = last;
     holder.#edits = await readAnnouncedEdits(options.audit.reader);
     holder.#superseded = last?.hash;
-    holder.#tolerated = loaded.tolerated;
-    if (governed !== undefined) await holder.#checkFile();
     if (last?.hash !== policy.hash) {
-      const before = last?.hash ?? '';
-      if (shared !== undefined) {
-        await holder.#record({ ...shared.note, before, policy });
-        return holder;
-      }
-      // A previously active policy may stay, but a new one must pass the full checks as of now.
-      const composed = composePolicy(bytes, { file }, MAX_POLICY_BYTES);
-      const { issues } = loadComposed(composed, {
-        ...names,
-        evidenceSources: options.evidenceSources,
-        peoplePrefix: options.names?.().peoplePrefix,
-        now: Date.now(),
-      });
-      const profiles = await profileFindings(composed, loaded, undefined);
-      const all = [...issues, ...profiles.issues];
-      if (all.length > 0) throw new PolicyError(all);
-      const differences = before === '' ? [] : (await holder.#read(bytes, before)).differences;
-      await holder.#record({ before, policy, differences, by: '' });
+      const note = shared?.note ?? { differences, by: '' };
+      await holder.#record({ ...note, before: last?.hash ?? '', policy });
     }
-    if (shared === undefined && holder.isHeld) await holder.#checkFile();
+    const mayDiffer = (governed ?? kept) !== undefined || holder.isHeld;
+    if (shared === undefined && mayDiffer) await holder.#checkFile();
     return holder;
   }
 
@@ -226,9 +224,15 @@ export class PolicyHolder {
     return this.#loadedAt;
   }
 
-  /** Issues that an older version accepted and this one would reject. The policy stays active. */
-  get tolerated(): readonly SourceIssue[] {
+  /** The active policy's findings. `ruleIssues` adds those that depend on the time or on lastmile.yaml. */
+  get tolerated(): ToleratedFindings {
     return this.#tolerated;
+  }
+
+  get findingsWarning(): string | undefined {
+    const { count } = this.#tolerated;
+    if (count === 0) return undefined;
+    return `the active policy has ${outdatedMessage(count)}: ${commandName('status')} prints the edits`;
   }
 
   /** Why the latest policy file is not active, or empty if it is. */
@@ -359,7 +363,7 @@ export class PolicyHolder {
 
   /** A file that cannot be proposed must not be offered for activation. @throws PolicyError */
   async #requireValid(bytes: Uint8Array): Promise<void> {
-    const { loaded } = await this.#readAgainst(bytes, undefined, false);
+    const { loaded } = await this.#readAgainst(bytes, await this.#activeText(), { skipsDiff: true });
     if (loaded.issues.length > 0) throw new PolicyError(loaded.issues);
   }
 
@@ -425,20 +429,21 @@ export class PolicyHolder {
     return readPolicyFile(this.#options.file).catch(rethrowAsInvalidRequest);
   }
 
-  /** Validates a policy as a new one, without applying it. */
-  examine(bytes: Uint8Array, before?: Uint8Array): Promise<PolicyReadResult> {
-    return this.#readAgainst(bytes, before, true);
+  /** Validates a policy as the replacement of `before`, without applying it. */
+  examine(bytes: Uint8Array, before: Uint8Array, skipsDiff = false): Promise<PolicyReadResult> {
+    return this.#readAgainst(bytes, before, { asksForGain: true, skipsDiff });
   }
 
   /** Activates a policy that the cluster has activated or staged here. If it throws, nothing has changed. */
   adopt(bytes: Uint8Array, note: ActivationNote): Promise<void> {
     return this.#changes.enqueue(async () => {
       const { file, administrators, trustDomain, history, log } = this.#options;
-      const { loaded, policy } = await compileWhileServing(bytes, { file, administrators, trustDomain });
+      const compiled = await compileWhileServing(bytes, { file, administrators, trustDomain });
+      const { policy } = compiled;
       await loadPolicyCode(policy);
       await history.keep(bytes);
       await this.#record({ ...note, before: this.#policy.hash, policy });
-      this.#enforce(policy, loaded.tolerated);
+      this.#enforce(compiled);
       log('info', 'policy activated', { hash: policy.hash, rules: policy.ruleCount });
     });
   }
@@ -467,31 +472,42 @@ export class PolicyHolder {
     return this.#options.history.read(hash === '' ? this.#policy.hash : hash);
   }
 
-  /** Returns a policy's errors and warnings, using this broker's known names, without applying it. */
-  async check(bytes: Uint8Array, file: string): Promise<PolicyCheck> {
-    const { administrators, trustDomain, evidenceSources, names } = this.#options;
-    const options = { file, administrators, trustDomain, evidenceSources, now: Date.now(), ...names?.() };
-    const several = this.#options.severalKeys?.();
-    const { loaded } = await this.#parse({ bytes, options, before: undefined, several });
-    return describeCheck(loaded, options);
+  /**
+   * Returns the errors and warnings of a change, using this broker's known names, without applying it.
+   * @param before stands for the active policy
+   */
+  async check(bytes: Uint8Array, file: string, before?: Uint8Array): Promise<PolicyCheck> {
+    const change = changeToRead(
+      this.#options,
+      bytes,
+      before ?? (await this.#activeText()),
+      this.#policy.hash,
+    );
+    const options = { ...change.options, file };
+    const { loaded, omittedFindings } = await this.#parse({ ...change, options, skipsDiff: true });
+    return describeCheck(loaded, options, omittedFindings);
   }
 
   /** Warns of unguarded lifecycle methods, and of rules that match no key, which workloads cannot tell from a denial. */
   async ruleIssues(): Promise<readonly SourceIssue[]> {
-    const knownKeys = this.#options.names?.().knownKeys;
-    if (knownKeys === undefined) return [];
+    const { now, knownWorkloads: _slow, ...names } = loadOptions(this.#options);
+    if (names.knownKeys === undefined) return [];
     const { hash } = this.#policy;
-    const cacheKey = `${hash} ${knownKeys.join(' ')}`;
-    if (this.#ruleIssues.cacheKey !== cacheKey) {
-      const bytes = await this.#options.history.read(hash);
-      const { file, administrators, trustDomain } = this.#options;
-      const options = { file, administrators, trustDomain, knownKeys };
-      const warnings =
-        bytes === undefined ? [] : (await this.#parse({ bytes, options, before: undefined })).loaded.warnings;
-      const rules = warnings.filter(({ path }) => /\.keys$|^lifecycle.*\.methods$/.test(path));
-      this.#ruleIssues = { cacheKey, rules };
-    }
-    return this.#ruleIssues.rules;
+    const cacheKey = JSON.stringify([hash, names, Math.floor(now / DAY_MS)]);
+    if (this.#ruleIssues.cacheKey === cacheKey) return this.#ruleIssues.rules;
+    const bytes = await this.#options.history.read(hash);
+    if (bytes === undefined) return [];
+    const reading = await this.#parse({
+      bytes,
+      options: { ...names, now, isInForce: true },
+      before: undefined,
+    });
+    const { issues, warnings } = reading.loaded;
+    const rules = warnings.filter(({ path }) => /\.keys$|^lifecycle.*\.methods$/.test(path));
+    if (hash !== this.#policy.hash) return rules;
+    if (issues.length === 0) this.#tolerated = toleratedBy(reading);
+    this.#ruleIssues = { cacheKey, rules };
+    return rules;
   }
 
   /** Newest first; `limit` is 1 to 1000. */
@@ -657,17 +673,18 @@ export class PolicyHolder {
       await write?.();
       return this.#policy;
     }
-    const { policy, requirement, voidWarning } = await activatePolicy(
+    const activated = await activatePolicy(
       this.#target(),
       request,
       (change) => (clearance) => this.#commit(change, clearance),
     );
+    const { policy, requirement, voidWarning } = activated;
     try {
       await write?.();
     } catch (error) {
       if (policy.governance !== undefined && requirement !== undefined) {
         // Under governance the audit log is authoritative, so a failed file write does not stop the activation.
-        this.#enforce(policy);
+        this.#enforce(activated);
         this.#writeError = `the policy file cannot be written and differs from the active policy: ${String(error)}`;
         this.#options.log('warn', 'policy activated, but the policy file could not be updated', {
           error: String(error),
@@ -680,7 +697,7 @@ export class PolicyHolder {
       });
       throw error;
     }
-    this.#enforce(policy);
+    this.#enforce(activated);
     this.#options.log('info', 'policy activated', { hash, rules: policy.ruleCount });
     this.#voided = { hash, warning: voidWarning };
     if (voidWarning) this.#options.log('warn', voidWarning, { hash });
@@ -693,7 +710,7 @@ export class PolicyHolder {
       enforced: this.#policy,
       approvals: this.#options.approvals?.(),
       isAtomic: true,
-      read: (bytes) => this.#read(bytes, this.#policy.hash),
+      read: async (bytes) => this.#readAgainst(bytes, await this.#activeText()),
       keepProposed: (bytes) => this.#options.history.keepProposed(bytes),
     };
   }
@@ -709,9 +726,10 @@ export class PolicyHolder {
     return change;
   }
 
-  #enforce(policy: PolicySet, tolerated: readonly SourceIssue[] = []): void {
-    this.#policy = policy;
-    this.#tolerated = tolerated;
+  #enforce(compiled: CompiledPolicy): void {
+    this.#policy = compiled.policy;
+    this.#tolerated = toleratedBy(compiled);
+    this.#ruleIssues = { cacheKey: '', rules: [] };
     this.#loadedAt = new Date().toISOString();
     for (const follower of this.#listeners) follower();
   }
@@ -745,8 +763,9 @@ export class PolicyHolder {
     }
   }
 
-  async #read(bytes: Uint8Array, before: string): Promise<PolicyReadResult> {
-    return this.#readAgainst(bytes, await this.#options.history.read(before), false);
+  /** A canary enforces a staged policy, but a change replaces the cluster's. */
+  #activeText(): Promise<Uint8Array | undefined> {
+    return this.#options.history.read(this.#clusterHash ?? this.#policy.hash);
   }
 
   #parse(policy: PolicyToRead): Promise<PolicyReadResult> {
@@ -756,17 +775,14 @@ export class PolicyHolder {
   async #readAgainst(
     bytes: Uint8Array,
     before: Uint8Array | undefined,
-    checkPermissive: boolean,
+    how: Pick<PolicyToRead, 'asksForGain' | 'skipsDiff'> = {},
   ): Promise<PolicyReadResult> {
-    const { file, administrators, trustDomain, evidenceSources, names } = this.#options;
-    if (bytes.length > MAX_POLICY_BYTES)
-      return { loaded: tooLarge(file), isCompared: false, differences: [] };
+    if (bytes.length > MAX_POLICY_BYTES) {
+      return { loaded: tooLarge(this.#options.file), isCompared: false, differences: [] };
+    }
     const reading = await this.#parse({
-      bytes,
-      options: { file, administrators, trustDomain, evidenceSources, now: Date.now(), ...names?.() },
-      before,
-      asksForGain: checkPermissive,
-      several: this.#options.severalKeys?.(),
+      ...changeToRead(this.#options, bytes, before, this.#policy.hash),
+      ...how,
     });
     if (reading.gains) this.#compared = { hash: policyHash(bytes), gains: reading.gains };
     return reading;
@@ -806,6 +822,47 @@ export class PolicyHolder {
         this.#options.log('warn', 'policy file was not applied', { error: String(error) });
     }
   }
+}
+
+/**
+ * Checks a file that is not the last active policy. If only the comparison with that policy refuses it, `kept` is the
+ * text to serve instead: an older release would have accepted the file, and an upgrade must stop no service.
+ * @throws PolicyError
+ */
+async function checkAtStart(
+  options: PolicyHolderOptions,
+  bytes: Uint8Array,
+  last: string | undefined,
+): Promise<{ readonly differences?: readonly string[]; readonly kept?: Uint8Array }> {
+  if (options.shared !== undefined || last === policyHash(bytes)) return {};
+  if (last === undefined) {
+    const { loaded, composed } = readPolicyChange(bytes, undefined, loadOptions(options));
+    const { issues } = loaded.issues.length > 0 ? loaded : await profileFindings(composed, loaded, undefined);
+    if (issues.length > 0) throw new PolicyError(issues);
+    return {};
+  }
+  const stored = await options.history.read(last);
+  const reading = await (options.readPolicy ?? readPolicy)(changeToRead(options, bytes, stored, last));
+  if (reading.loaded.issues.length === 0) return { differences: reading.differences };
+  if (reading.isRefusedAsChange && stored !== undefined) return { kept: stored };
+  throw new PolicyError(reading.loaded.issues);
+}
+
+function loadOptions(options: PolicyHolderOptions): PolicyOptions & { readonly now: number } {
+  const { file, administrators, trustDomain, evidenceSources, names } = options;
+  return { file, administrators, trustDomain, evidenceSources, now: Date.now(), ...names?.() };
+}
+
+/** @param active the hash of this broker's policy, which may be a recovery's fallback */
+function changeToRead(
+  options: PolicyHolderOptions,
+  bytes: Uint8Array,
+  before: Uint8Array | undefined,
+  active: string,
+): PolicyToRead {
+  const latest = options.hold.latest(active);
+  const wasActive = latest !== active && latest === policyHash(bytes);
+  return { bytes, before, wasActive, options: loadOptions(options), several: options.severalKeys?.() };
 }
 
 /** Returns the policy file, or the stored policy if a recovery holds the file back. @throws StateError */

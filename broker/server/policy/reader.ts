@@ -12,21 +12,26 @@ import type { LoadedRule } from '../../../policy/load/load-rule.ts';
 import { SerialWork } from '../../common/serial-work.ts';
 import type { PerTokenKeys } from '../../keys/public-keys.ts';
 import type { introducedTerms } from '../../state/capabilities/members.ts';
+import { type WithFirstFindings, withFirstFindings } from './first-findings.ts';
 import { policyHash } from './history.ts';
 import { inSlices } from './in-slices.ts';
 
 export interface PolicyToRead {
   readonly bytes: Uint8Array;
   readonly options: PolicyOptions;
-  /** The policy being replaced, used to compute the differences. */
+  /** The policy being replaced. Its findings are tolerated, and the differences are relative to it. */
   readonly before: Uint8Array | undefined;
+  readonly skipsDiff?: boolean;
+  /** True for the policy that was active until a recovery lost its text. Its own findings are tolerated. */
+  readonly wasActive?: boolean;
   /** Keys that have different material on each of their tokens. */
   readonly several?: readonly PerTokenKeys[] | undefined;
   readonly asksForGain?: boolean;
 }
 
-export interface PolicyReadResult {
-  readonly loaded: LoadedPolicy;
+export interface PolicyReadResult extends WithFirstFindings {
+  /** True if the only issues come from comparing it with `before`. */
+  readonly isRefusedAsChange?: boolean | undefined;
   /** True if the previous policy could be parsed, so that `differences` describes the change. */
   readonly isCompared: boolean;
   /** Human-readable lines. Empty if there is no previous policy. */
@@ -94,14 +99,15 @@ export async function compileInSlices(loaded: LoadedPolicy, hash: string): Promi
 export async function compileWhileServing(
   bytes: Uint8Array,
   names: Pick<PolicyOptions, 'file' | 'administrators' | 'trustDomain'>,
-): Promise<{ readonly loaded: LoadedPolicy; readonly policy: PolicySet }> {
+): Promise<WithFirstFindings & { readonly policy: PolicySet }> {
   const options = { ...names, isInForce: true };
   if (bytes.length <= MAX_INLINE_BYTES) {
     const loaded = loadPolicy(bytes, options);
-    return { loaded, policy: compileLoadedPolicy(loaded, policyHash(bytes)) };
+    const first = withFirstFindings(loaded);
+    return { ...first, policy: compileLoadedPolicy(first.loaded, policyHash(bytes)) };
   }
-  const { loaded } = await readPolicy({ bytes, options, before: undefined });
-  return { loaded, policy: await compileInSlices(loaded, policyHash(bytes)) };
+  const reading = await readPolicy({ bytes, options, before: undefined });
+  return { ...reading, policy: await compileInSlices(reading.loaded, policyHash(bytes)) };
 }
 
 /** Returns a lookup of policies by hash. Past ones are compiled one at a time, because each can need a large thread. */

@@ -6,6 +6,7 @@ import { type Alarm, alarm } from '../../common/alarms/alarm.ts';
 import type { Remedy } from '../../common/alarms/remedy.ts';
 import { lastmileLine } from '../../common/command-hint.ts';
 import { messageOf } from '../../common/unknown.ts';
+import { outdatedMessage, type ToleratedFindings } from '../policy/first-findings.ts';
 import type { PolicyHolder } from '../policy/policy-holder.ts';
 
 const SHOWN_RULES = 8;
@@ -15,14 +16,31 @@ const CORRECTIONS = {
   'rule-omits-methods': 'add the missing methods',
 };
 
-export function outdatedPolicyAlarms(tolerated: readonly SourceIssue[]): Alarm[] {
-  return tolerated.map((issue) =>
-    alarm('policy-outdated', {
-      about: [issue.path],
-      summary: `in the active policy, which an older version accepted: ${formatSourceIssue(issue)}`,
-      remedy: [{ setting: `policy:${issue.path}`, note: 'correct it, and activate the policy' }],
-    }),
-  );
+/** Raises one alarm for each place that has findings, and one for those beyond the first. */
+export function outdatedPolicyAlarms({ first, count }: ToleratedFindings): Alarm[] {
+  const places = Map.groupBy(first, ({ file, path }) => `${file} ${path}`);
+  const alarms = [...places.values()].map((issues) => {
+    const about = [...new Set(issues.map(placeOf))];
+    return alarm('policy-outdated', {
+      about,
+      summary: `in the active policy, which an older release accepted: ${issues.map(formatSourceIssue).join('; ')}`,
+      remedy: [{ setting: `policy:${about.join()}`, note: 'make that edit, and activate the policy' }],
+    });
+  });
+  if (count === first.length) return alarms;
+  const rest = alarm('policy-outdated', {
+    summary: `the active policy has ${outdatedMessage(count)}, and only the first ${first.length} have an alarm`,
+    remedy: [
+      { command: lastmileLine`policy show --out active-policy.yaml` },
+      { command: lastmileLine`policy check active-policy.yaml`, note: 'print every edit' },
+    ],
+  });
+  return [...alarms, rest];
+}
+
+/** Each tenant's file counts its own entries, so its paths end with the tenant, as its file's name does. */
+function placeOf({ file = '', path }: SourceIssue): string {
+  return path + (/#[^#/.]+$/.exec(file)?.[0] ?? '');
 }
 
 export function observingAlarms({ observing }: Pick<PolicySet, 'observing'>, now: number): Alarm[] {

@@ -2,8 +2,10 @@
 
 import { createPrivateKey, X509Certificate } from 'node:crypto';
 import { loadPolicy } from '../../../../policy/load/load.ts';
+import { MAX_ISSUES } from '../../../../policy/source/report.ts';
 import { formatSourceIssue, PolicyError, type SourceIssue } from '../../../../policy/source/source-issue.ts';
 import { warningsOf } from '../../../common/alarms/alarm.ts';
+import { lastmile } from '../../../common/command-hint.ts';
 import { missingFilesOf } from '../../../common/config/file-checks.ts';
 import type { ConfiguredPath } from '../../../common/config/paths.ts';
 import { pemCertificates, unusedSuffix } from '../../../common/text/pem.ts';
@@ -79,14 +81,8 @@ async function checkFile(
   config: LastmileConfig,
 ): Promise<readonly string[]> {
   switch (kind) {
-    case 'policy': {
-      const { administrators, trustDomain } = config;
-      const peoplePrefix = config.peopleCa?.prefix;
-      const options = { file: path, administrators, trustDomain, peoplePrefix, isInForce: true };
-      const { issues, tolerated } = loadPolicy(await readPolicyFile(path), options);
-      if (issues.length > 0) throw new PolicyError(issues);
-      return tolerated.map(formatSourceIssue);
-    }
+    case 'policy':
+      return checkPolicyFile(path, config);
     case 'jwks': {
       const skipped: SkippedKey[] = [];
       const keys = readJwks(await readBytes(path, MAX_JWKS_BYTES), (one) => skipped.push(one));
@@ -132,6 +128,17 @@ async function checkFile(
       // Read by `loadConfig` or `TlsReloader`, read only by a token worker, or not an input file.
       return [];
   }
+}
+
+/** Findings only warn: whether the active policy has them or not, they stop no broker that has one. */
+async function checkPolicyFile(file: string, config: LastmileConfig): Promise<readonly string[]> {
+  const { administrators, trustDomain, peopleCa } = config;
+  const options = { file, administrators, trustDomain, peoplePrefix: peopleCa?.prefix, isInForce: true };
+  const { issues, tolerated } = loadPolicy(await readPolicyFile(file), options);
+  if (issues.length > 0) throw new PolicyError(issues);
+  const first = tolerated.slice(0, MAX_ISSUES).map(({ issue }) => formatSourceIssue(issue));
+  const rest = tolerated.length - first.length;
+  return rest === 0 ? first : [...first, `and ${rest} more, which ${lastmile`policy check ${file}`} prints`];
 }
 
 function parsed(problem: string, parse: () => unknown): void {

@@ -62,7 +62,7 @@ export function addCheck(policy: Command, context: CliContext): void {
     json: ({ issues, warnings, summary = null }) => ({ issues, warnings, summary }),
     omissions({ issues, omittedWarnings = 0 }) {
       const advice = 'correct these, and check again';
-      if (issues.length >= MAX_ISSUES) return [{ what: 'any further errors', advice }];
+      if (issues.length === MAX_ISSUES) return [{ what: 'any further errors', advice }];
       return [{ what: 'further warnings', count: omittedWarnings, advice }];
     },
     verdict({ issues: { length } }, { args }) {

@@ -2,16 +2,17 @@
 
 import { dirname, join } from 'node:path';
 import type { Command } from 'commander';
-import { diffPolicies } from '../../../../policy/diff/diff.ts';
+import { diffPolicyTexts } from '../../../../policy/diff/diff.ts';
 import { foundChanges } from '../../../../policy/diff/diff-access.ts';
 import { diffLines } from '../../../../policy/diff/format-diff.ts';
+import { addedFindings, readActivePolicy } from '../../../../policy/load/change.ts';
 import { MAX_POLICY_BYTES } from '../../../../policy/load/load.ts';
 import { loadCases, MAX_CASES_BYTES, runCases } from '../../../../policy/replay/cases.ts';
 import { formatSourceIssue, type SourceIssue } from '../../../../policy/source/source-issue.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import { passkeyFingerprint } from '../../../common/text/passkey-fingerprint.ts';
 import { readFileBytes } from '../../input/files.ts';
-import { policyOf } from '../../input/policy-file.ts';
+import { policyOf, warnOfFindings } from '../../input/policy-file.ts';
 import { jsonOption } from '../../shared/common-options.ts';
 import type { CliContext } from '../../shared/context.ts';
 import { json, printable, write } from '../../shared/output.ts';
@@ -69,13 +70,12 @@ function addDiff(policy: Command, context: CliContext): void {
         await readFileBytes(context, old, MAX_POLICY_BYTES),
         await readFileBytes(context, next, MAX_POLICY_BYTES),
       ];
-      const result = diffPolicies(before, after, {
-        // Parse the old policy leniently, because an earlier release with fewer checks may have accepted it.
-        before: { file: old, isInForce: true },
-        after: { file: next },
-        now: Date.now(),
-      });
+      // Both may have been active under a release with fewer checks.
+      const oldText = readActivePolicy(before, { file: old });
+      const newText = readActivePolicy(after, { file: next });
+      const result = diffPolicyTexts(oldText, newText, undefined, Date.now());
       if (!result.ok) throw invalidFileError(result.issues[0]?.file ?? next, result.issues);
+      warnOfFindings(context, next, addedFindings(oldText.loaded, newText.loaded));
       const text = diffLines(result.diff, passkeyFingerprint)
         .map((line) => `${printable(line)}\n`)
         .join('');

@@ -12,7 +12,7 @@ import { composePolicy } from '../../../../policy/tenants/compose.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import { collect, repeatable } from '../../input/arguments.ts';
 import { readFileBytes, readTextFile, writeOutput } from '../../input/files.ts';
-import { requireValid } from '../../input/policy-file.ts';
+import { requireValid, warnOfFindings } from '../../input/policy-file.ts';
 import { readVerifierKeys, verifierKeyOptions } from '../../input/verifier-key.ts';
 import { droppedTrustWarnings } from '../../proof/dropped-trust.ts';
 import { MAX_TRUST_BYTES, parsePublicKey, parseTrust, type TrustDocument } from '../../proof/trust-file.ts';
@@ -66,8 +66,13 @@ async function writeTrust(context: CliContext, file: string, flags: Flags): Prom
   const publicKeys = await Promise.all(flags.publicKey.map((name) => readPublicKeys(context, name)));
   const bytes = await readFileBytes(context, file, MAX_POLICY_BYTES);
   const composed = composePolicy(bytes, { file }, MAX_POLICY_BYTES);
-  const loaded = loadComposed(composed);
+  const loaded = loadComposed(composed, { isInForce: true });
   requireValid(loaded);
+  warnOfFindings(
+    context,
+    file,
+    loaded.tolerated.map(({ issue }) => issue),
+  );
   if (!composed.ok) throw new Error('a policy that cannot be parsed has no issues');
   const rules = selectRules(context, loaded, flags);
   const document: TrustDocument = {

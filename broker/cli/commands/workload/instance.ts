@@ -5,8 +5,9 @@ import { rm } from 'node:fs/promises';
 import { basename, dirname, join } from 'node:path';
 import { diffPolicyTexts, type PolicyDiff } from '../../../../policy/diff/diff.ts';
 import { gainsOf, NO_GAINS, type PolicyGains, UNKNOWN_GAINS } from '../../../../policy/diff/gains.ts';
+import { type ActivePolicy, readActivePolicy, readPolicyChange } from '../../../../policy/load/change.ts';
 import type { LoadedPolicy } from '../../../../policy/load/load.ts';
-import { type PolicyDocument, type PolicyText, readPolicyText } from '../../../../policy/load/policy-text.ts';
+import type { PolicyDocument, PolicyText } from '../../../../policy/load/policy-text.ts';
 import { setYamlValue } from '../../../../policy/source/edit.ts';
 import { isIdOf } from '../../../../policy/tenant.ts';
 import {
@@ -195,17 +196,17 @@ export async function planPolicy(
   tenantFiles: readonly TenantFile[] = [],
 ): Promise<PolicyChange> {
   const { client, config, activePolicy: policy } = instance;
-  const edited = draftPolicy(config, withTenantFiles(instance.policy, tenantFiles), edit);
+  const { policy: file, administrators, trustDomain } = config;
+  const before = readActivePolicy(policy, { file, administrators, trustDomain });
+  const edited = draftPolicy(config, before, withTenantFiles(instance.policy, tenantFiles), edit);
   if (edited.content.equals(policy)) {
     const apply = await planActivation(instance, policy);
     const unchanged = { diff: undefined, gains: NO_GAINS, denyRules: [], rawSigningKeys: [] };
     return { ...unchanged, content: policy, loaded: edited.text.loaded, apply };
   }
-  const { administrators, trustDomain } = config;
-  const before = readPolicyText(policy, { administrators, trustDomain, isInForce: true });
   const served = [trustDomain, ...config.trustDomains.map(({ name }) => name)];
   const rawSigning = await planRawSigning(client, before.loaded, edited.text.loaded, served);
-  const { content, text } = withRules(config, edited, rawSigning.denyRules);
+  const { content, text } = withRules(config, before, edited, rawSigning.denyRules);
   const compared = diffPolicyTexts(before, text, undefined, Date.now());
   const diff = compared.ok ? compared.diff : undefined;
   const gains = diff ? gainsOf(diff, rawSigning.rawSigningKeys) : UNKNOWN_GAINS;
@@ -218,21 +219,31 @@ function withTenantFiles(policy: Buffer, files: readonly TenantFile[]): Buffer {
 }
 
 /** The draft's `content` is `policy` itself if the edit changes nothing. @throws CliError if the result is invalid */
-function draftPolicy(config: LastmileConfig, policy: Buffer, edit: (text: string) => string): Draft {
+function draftPolicy(
+  config: LastmileConfig,
+  active: ActivePolicy,
+  policy: Buffer,
+  edit: (text: string) => string,
+): Draft {
   const { policy: file, administrators, trustDomain } = config;
   const { platform, files } = splitPolicy(policy);
   const edited = Buffer.from(edit(decodeForEditing(platform, file)));
   const content = edited.equals(platform) ? policy : Buffer.from(joinPolicy({ platform: edited, files }));
-  const text = readPolicyText(content, { file, administrators, trustDomain });
+  const text = readPolicyChange(content, active, { file, administrators, trustDomain });
   requireValid(text.loaded);
   return { content, text };
 }
 
-function withRules(config: LastmileConfig, draft: Draft, added: readonly object[]): Draft {
+function withRules(
+  config: LastmileConfig,
+  active: ActivePolicy,
+  draft: Draft,
+  added: readonly object[],
+): Draft {
   if (added.length === 0) return draft;
   const { rules, tenants } = draft.text.loaded;
   const end = rules.filter(({ id }) => !tenants.some((tenant) => isIdOf(tenant, id))).length;
-  return draftPolicy(config, draft.content, (text) =>
+  return draftPolicy(config, active, draft.content, (text) =>
     added.reduce<string>((edited, rule, i) => setYamlValue(edited, ['rules', end + i], rule), text),
   );
 }

@@ -1,13 +1,12 @@
 /** Provides the policy loading, the access model and the table formatting that the review commands share. */
 
-import { type LoadedPolicy, MAX_POLICY_BYTES } from '../../../../policy/load/load.ts';
+import type { LoadedPolicy } from '../../../../policy/load/load.ts';
 import { AccessModel } from '../../../../policy/review/access-model.ts';
 import type { ControlClient } from '../../../client/control-client.ts';
 import { LastmileError } from '../../../client/transport/errors.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import type { GetAccessResponse__Output } from '../../../proto/gen/lastmile/v1/GetAccessResponse.ts';
-import { readFileBytes } from '../../input/files.ts';
-import { loadedPolicy } from '../../input/policy-file.ts';
+import { loadedPolicy, readPolicyToJudge } from '../../input/policy-file.ts';
 import type { CliContext } from '../../shared/context.ts';
 import { table } from '../../shared/output.ts';
 
@@ -20,9 +19,7 @@ export async function reviewedPolicy(
   access: Access | undefined,
 ): Promise<ReturnType<typeof loadedPolicy>> {
   const administrators = access?.administrators;
-  if (file !== undefined) {
-    return loadedPolicy(await readFileBytes(context, file, MAX_POLICY_BYTES), { file, administrators });
-  }
+  if (file !== undefined) return readPolicyToJudge(context, file, administrators);
   if (access === undefined)
     throw new CliError(EXIT.usage, 'a copy of the log does not include the policy: give it with --policy');
   return activePolicy(access);

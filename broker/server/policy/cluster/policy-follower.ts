@@ -222,7 +222,7 @@ export class PolicyFollower {
     return canary;
   }
 
-  /** Validates the staged policy as a new one, against this broker's issuers and administrators, and simulates it. */
+  /** Validates the staged policy as a change, against this broker's issuers and administrators, and simulates it. */
   async #prepare(
     canary: CanaryRun,
     stage: Stage,
@@ -233,12 +233,13 @@ export class PolicyFollower {
     const refusal = await this.#refusal(before, stage, latest);
     if (refusal !== undefined) return this.abortCanary(canary, refusal);
     const { hash } = stage.activation;
-    const { loaded } = await holder.examine(await texts.activated(hash));
+    const activeText = await texts.activated(before.hash);
+    const { loaded } = await holder.examine(await texts.activated(hash), activeText, true);
     const staged = await compileInSlices(loaded, hash);
     const active =
       holder.current.hash === before.hash
         ? holder.current
-        : (await compileWhileServing(await texts.activated(before.hash), {})).policy;
+        : (await compileWhileServing(activeText, {})).policy;
     canary.foreseen = await simulateRecentRequests(audit, { active, staged }, this.#ended.signal);
     cluster.announce();
   }

@@ -1,13 +1,14 @@
 /** Plans the policy for single sign-on: a certificate profile, the roles, and a login rule for each group and role. */
 
 import { hash } from 'node:crypto';
+import { readActivePolicy, readPolicyChange } from '../../../../../policy/load/change.ts';
 import type { LoadedPolicy } from '../../../../../policy/load/load.ts';
 import { matchesPattern, parseSpiffeIdPattern, patternsOverlap } from '../../../../../policy/rule/pattern.ts';
 import { AUDITOR_METHODS } from '../../../../../policy/schema/standard-roles.ts';
 import { POLICY_CHOOSING_METHOD, roleMethodMatches } from '../../../../../policy/schema/vocabulary.ts';
 import { setYamlValue } from '../../../../../policy/source/edit.ts';
 import { CliError, EXIT } from '../../../../common/errors/cli-error.ts';
-import { loadedPolicy } from '../../../input/policy-file.ts';
+import { requireValid } from '../../../input/policy-file.ts';
 import { member } from '../../../shared/suggested-rule.ts';
 import { type Instance, planPolicy } from '../../workload/instance.ts';
 import { type GroupRole, PEOPLE_KEY, PERSON_PROFILE, type SsoFlags } from './flags.ts';
@@ -111,8 +112,7 @@ export async function planGrants(
   }
 
   const change = await planPolicy(instance, (text) => edits.reduce((edited, edit) => edit(edited), text));
-  // Applies the limits on roles and approvers under the prefix, before the broker has `people_ca`.
-  loadedPolicy(change.content, { file: instance.config.policy, peoplePrefix: trust.prefix });
+  checkPeopleLimits(instance, change.content, trust);
   checkOtherRules(change.loaded, trust);
   const otherRules = instance.rules
     .map(({ id }) => id)
@@ -178,4 +178,13 @@ function checkOtherRules({ rules }: LoadedPolicy, { loginIds }: Trust): void {
         { advice },
       );
   }
+}
+
+/** Applies the limits on roles and approvers under the prefix, before the broker has `people_ca`. */
+function checkPeopleLimits({ config, activePolicy }: Instance, content: Buffer, { prefix }: Trust): void {
+  const active = readActivePolicy(activePolicy, {
+    file: config.policy,
+    peoplePrefix: config.peopleCa?.prefix,
+  });
+  requireValid(readPolicyChange(content, active, { file: config.policy, peoplePrefix: prefix }).loaded);
 }

@@ -1,0 +1,33 @@
+/** Bounds the findings that a broker keeps and shows. They are compared before that, all of them. */
+
+import type { LoadedPolicy } from '../../../policy/load/load.ts';
+import type { SourceIssue } from '../../../policy/source/source-issue.ts';
+
+export const MAX_SHOWN_FINDINGS = 200;
+
+export interface WithFirstFindings {
+  readonly loaded: LoadedPolicy;
+  /** How many findings `loaded.tolerated` leaves out. */
+  readonly omittedFindings?: number;
+}
+
+export interface ToleratedFindings {
+  readonly first: readonly SourceIssue[];
+  readonly count: number;
+}
+
+/** Each file has its own maximum, so that the platform's findings cannot hide a tenant's from that tenant. */
+export function withFirstFindings(loaded: LoadedPolicy): WithFirstFindings {
+  const byFile = Map.groupBy(loaded.tolerated, ({ issue }) => issue.file);
+  const tolerated = [...byFile.values()].flatMap((own) => own.slice(0, MAX_SHOWN_FINDINGS));
+  return { loaded: { ...loaded, tolerated }, omittedFindings: loaded.tolerated.length - tolerated.length };
+}
+
+export function toleratedBy({ loaded, omittedFindings = 0 }: WithFirstFindings): ToleratedFindings {
+  const first = loaded.tolerated.slice(0, MAX_SHOWN_FINDINGS).map(({ issue }) => issue);
+  return { first, count: loaded.tolerated.length + omittedFindings };
+}
+
+export function outdatedMessage(count: number): string {
+  return `${count} ${count === 1 ? 'error' : 'errors'} that an older release accepted`;
+}

@@ -1,0 +1,117 @@
+/** Loads a policy as the replacement of the active one. Every path that changes a policy decides here. */
+
+import type { Finding } from '../source/finding.ts';
+import { Report } from '../source/report.ts';
+import type { SourceIssue } from '../source/source-issue.ts';
+import { type ComposedPolicy, composePolicy, tenantFileName } from '../tenants/compose.ts';
+import { splitPolicy } from '../tenants/parts.ts';
+import { allowRulesById, reachesFurther } from './finding-reach.ts';
+import {
+  type LoadedPolicy,
+  loadWithFindings,
+  MAX_POLICY_BYTES,
+  type PolicyOptions,
+  refusedPolicy,
+} from './load.ts';
+import { type PolicyText, policyTextOf } from './policy-text.ts';
+
+export interface PolicyComparison {
+  readonly before: PolicyText;
+  readonly after: PolicyText;
+  /** The ids of the tenants whose files differ, and the empty string if the platform's part does. */
+  readonly changedFiles: ReadonlySet<string>;
+  readonly options: PolicyOptions;
+  /** Takes paths in `after`. */
+  readonly report: Report;
+}
+
+/** The checks that need both policies. Each gets two valid ones, and refuses the change with `report.refuse`. */
+const CHANGE_CHECKS: readonly ((change: PolicyComparison) => void)[] = [];
+
+export interface ActivePolicy extends PolicyText {
+  readonly bytes: Uint8Array;
+}
+
+interface LoadedChange extends PolicyText {
+  readonly composed: ComposedPolicy;
+  /** True if the only issues come from the comparison with the active policy. */
+  readonly isRefusedAsChange?: true;
+}
+
+const PLATFORM = '';
+const FURTHER = 'the active policy has this error too, but the change extends it to more requests';
+
+/** Loads a policy that is or was active. Pass the options of the change, because findings depend on them. */
+export function readActivePolicy(bytes: Uint8Array, given: PolicyOptions): ActivePolicy {
+  const options = { ...given, isInForce: true };
+  const composed = composePolicy(bytes, options, MAX_POLICY_BYTES);
+  const text = policyTextOf(composed, options);
+  if (text.loaded.issues.length === 0 || options.evidenceSources === undefined) return { ...text, bytes };
+  // An issuer may have left lastmile.yaml since, and that error would hide every finding.
+  return { ...policyTextOf(composed, { ...options, evidenceSources: undefined }), bytes };
+}
+
+/**
+ * Never throws for bad input. The findings that `active` has too are in `loaded.tolerated`, and others are issues.
+ * @param active undefined if there is none, or if its text is lost
+ */
+export function readPolicyChange(
+  bytes: Uint8Array,
+  active: ActivePolicy | undefined,
+  options: PolicyOptions,
+): LoadedChange {
+  const composed = composePolicy(bytes, options, MAX_POLICY_BYTES);
+  if (!composed.ok || active === undefined || active.loaded.issues.length > 0) {
+    return { ...policyTextOf(composed, options), composed };
+  }
+  const after = { loaded: loadWithFindings(composed, options), document: composed.written };
+  if (after.loaded.issues.length > 0) return { ...after, composed };
+  const changedFiles = filesThatDiffer(active.bytes, bytes);
+  const report = new Report(composed.places, false);
+  for (const check of CHANGE_CHECKS) check({ before: active, after, changedFiles, options, report });
+  // The author of one file cannot correct another, and must not learn its ids.
+  const changedNames = new Set(
+    [...changedFiles].map((id) => (id === PLATFORM ? options.file : tenantFileName(options, id))),
+  );
+  const added = addedFindings(active.loaded, after.loaded).filter(({ file }) => changedNames.has(file));
+  const issues = [...report.issues, ...added];
+  if (issues.length === 0) return { ...after, composed };
+  return { ...after, composed, loaded: refusedPolicy(issues), isRefusedAsChange: true };
+}
+
+/** Returns the findings of `after` that `before` lacks, has less often, or has for fewer requests. */
+export function addedFindings(before: LoadedPolicy, after: LoadedPolicy): SourceIssue[] {
+  if (after.tolerated.length === 0) return [];
+  const left = new Map<string, number>();
+  for (const key of before.tolerated.map(keyOf)) left.set(key, (left.get(key) ?? 0) + 1);
+  const oldRules = allowRulesById(before.rules);
+  const newRules = allowRulesById(after.rules);
+  return after.tolerated.flatMap((finding) => {
+    const { issue } = finding;
+    const key = keyOf(finding);
+    const count = left.get(key) ?? 0;
+    if (count === 0) return [issue];
+    left.set(key, count - 1);
+    if (!reachesFurther(finding, oldRules, newRules)) return [];
+    return [{ ...issue, message: `${issue.message} (${FURTHER})` }];
+  });
+}
+
+function keyOf({ id }: Finding): string {
+  return JSON.stringify(id);
+}
+
+function filesThatDiffer(before: Uint8Array, after: Uint8Array): ReadonlySet<string> {
+  const old = textsByFile(before);
+  const next = textsByFile(after);
+  return new Set([...old.keys(), ...next.keys()].filter((id) => old.get(id) !== next.get(id)));
+}
+
+/** Joining the files adds a final newline to each, which is no change. */
+function textsByFile(policy: Uint8Array): ReadonlyMap<string, string> {
+  const { platform, files } = splitPolicy(policy);
+  const all = [{ tenant: PLATFORM, bytes: platform }, ...files];
+  return new Map(
+    all.map(({ tenant, bytes }) => [tenant, new TextDecoder().decode(bytes).replace(/\n$/, '')]),
+  );
+}

@@ -1,0 +1,51 @@
+/** Tells whether a change extends a tolerated finding to more requests, although its rules keep their ids. */
+
+import { type Pattern, patternCovers, patternsOverlap } from '../rule/pattern.ts';
+import type { Finding } from '../source/finding.ts';
+import type { LoadedRule } from './load-rule.ts';
+
+type RulesById = ReadonlyMap<string, LoadedRule>;
+
+/** A wider deny rule allows nothing more, so only allow rules count. */
+export function allowRulesById(rules: readonly LoadedRule[]): RulesById {
+  return new Map(rules.filter(({ effect }) => effect === 'allow').map((rule) => [rule.id, rule]));
+}
+
+/** True if the allow rules that the finding names may share a workload, key or operation that they did not before. */
+export function reachesFurther({ id }: Finding, before: RulesById, after: RulesById): boolean {
+  // A finding names at most two rules. What follows them, such as a term's name, may equal a rule's id by chance.
+  const names = id.slice(1, 3).filter((name) => before.has(name) && after.has(name));
+  const old = names.flatMap((name) => before.get(name) ?? []);
+  const next = names.flatMap((name) => after.get(name) ?? []);
+  return (
+    sharesNewOperation(old, next) || sharesNewName('keys', old, next) || sharesNewName('workloads', old, next)
+  );
+}
+
+function sharesNewOperation(old: readonly LoadedRule[], next: readonly LoadedRule[]): boolean {
+  return (next[0]?.operations ?? []).some((operation) => {
+    const isShared = (rules: readonly LoadedRule[]) =>
+      rules.every((one) => one.operations.includes(operation));
+    return isShared(next) && !isShared(old);
+  });
+}
+
+function sharesNewName(
+  field: 'keys' | 'workloads',
+  old: readonly LoadedRule[],
+  next: readonly LoadedRule[],
+): boolean {
+  return next.some((rule, i) => {
+    const earlier = old[i]?.[field] ?? [];
+    const texts = new Set(earlier.map(({ text }) => text));
+    const wasCovered = (one: Pattern) =>
+      texts.has(one.text) || earlier.some((was) => patternCovers(was, one));
+    // An added pattern is harmless if another of the rules matches only names in it that this rule had already.
+    const isHarmless = (added: Pattern) =>
+      next.some(
+        (other) =>
+          other !== rule && other[field].every((one) => !patternsOverlap(one, added) || wasCovered(one)),
+      );
+    return rule[field].some((pattern) => !wasCovered(pattern) && !isHarmless(pattern));
+  });
+}
