@@ -28,8 +28,12 @@ export interface PolicyComparison {
 /** The checks that need both policies. Each gets two valid ones, and refuses the change with `report.refuse`. */
 const CHANGE_CHECKS: readonly ((change: PolicyComparison) => void)[] = [];
 
+/** A file can have too many findings of these kinds to list. Once it has one, one of `CHANGE_CHECKS` finds the new ones. */
+const KINDS_WITH_CHANGE_CHECK: ReadonlySet<string | undefined> = new Set(['overlap']);
+
 export interface ActivePolicy extends PolicyText {
   readonly bytes: Uint8Array;
+  readonly composed: ComposedPolicy;
 }
 
 interface LoadedChange extends PolicyText {
@@ -46,9 +50,10 @@ export function readActivePolicy(bytes: Uint8Array, given: PolicyOptions): Activ
   const options = { ...given, isInForce: true };
   const composed = composePolicy(bytes, options, MAX_POLICY_BYTES);
   const text = policyTextOf(composed, options);
-  if (text.loaded.issues.length === 0 || options.evidenceSources === undefined) return { ...text, bytes };
+  if (text.loaded.issues.length === 0 || options.evidenceSources === undefined)
+    return { ...text, bytes, composed };
   // An issuer may have left lastmile.yaml since, and that error would hide every finding.
-  return { ...policyTextOf(composed, { ...options, evidenceSources: undefined }), bytes };
+  return { ...policyTextOf(composed, { ...options, evidenceSources: undefined }), bytes, composed };
 }
 
 /**
@@ -66,21 +71,31 @@ export function readPolicyChange(
   }
   const after = { loaded: loadWithFindings(composed, options), document: composed.written };
   if (after.loaded.issues.length > 0) return { ...after, composed };
-  const changedFiles = filesThatDiffer(active.bytes, bytes);
-  const report = new Report(composed.places, false);
-  for (const check of CHANGE_CHECKS) check({ before: active, after, changedFiles, options, report });
-  // The author of one file cannot correct another, and must not learn its ids.
-  const changedNames = new Set(
-    [...changedFiles].map((id) => (id === PLATFORM ? options.file : tenantFileName(options, id))),
-  );
-  const added = addedFindings(active.loaded, after.loaded).filter(({ file }) => changedNames.has(file));
-  const issues = [...report.issues, ...added];
+  const issues = changeRefusals(active, { ...after, bytes, composed }, options);
   if (issues.length === 0) return { ...after, composed };
   return { ...after, composed, loaded: refusedPolicy(issues), isRefusedAsChange: true };
 }
 
+/** Returns why `after` may not replace `before`. Both must be valid apart from their findings. */
+export function changeRefusals(
+  before: ActivePolicy,
+  after: ActivePolicy,
+  options: PolicyOptions,
+): readonly SourceIssue[] {
+  if (!after.composed.ok) return after.composed.issues;
+  const changedFiles = filesThatDiffer(before.bytes, after.bytes);
+  const report = new Report(after.composed.places, false);
+  for (const check of CHANGE_CHECKS) check({ before, after, changedFiles, options, report });
+  // The author of one file cannot correct another, and must not learn its ids.
+  const changedNames = new Set(
+    [...changedFiles].map((id) => (id === PLATFORM ? options.file : tenantFileName(options, id))),
+  );
+  const added = addedFindings(before.loaded, after.loaded).filter(({ file }) => changedNames.has(file));
+  return [...report.issues, ...added];
+}
+
 /** Returns the findings of `after` that `before` lacks, has less often, or has for fewer requests. */
-export function addedFindings(before: LoadedPolicy, after: LoadedPolicy): SourceIssue[] {
+function addedFindings(before: LoadedPolicy, after: LoadedPolicy): SourceIssue[] {
   if (after.tolerated.length === 0) return [];
   const left = new Map<string, number>();
   for (const key of before.tolerated.map(keyOf)) left.set(key, (left.get(key) ?? 0) + 1);
@@ -91,6 +106,7 @@ export function addedFindings(before: LoadedPolicy, after: LoadedPolicy): Source
     const key = keyOf(finding);
     const count = left.get(key) ?? 0;
     if (count === 0) return [issue];
+    if (KINDS_WITH_CHANGE_CHECK.has(finding.id[0])) return [];
     left.set(key, count - 1);
     if (!reachesFurther(finding, oldRules, newRules)) return [];
     return [{ ...issue, message: `${issue.message} (${FURTHER})` }];

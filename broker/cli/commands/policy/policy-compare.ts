@@ -5,14 +5,15 @@ import type { Command } from 'commander';
 import { diffPolicyTexts } from '../../../../policy/diff/diff.ts';
 import { foundChanges } from '../../../../policy/diff/diff-access.ts';
 import { diffLines } from '../../../../policy/diff/format-diff.ts';
-import { addedFindings, readActivePolicy } from '../../../../policy/load/change.ts';
+import { changeRefusals, readActivePolicy } from '../../../../policy/load/change.ts';
 import { MAX_POLICY_BYTES } from '../../../../policy/load/load.ts';
 import { loadCases, MAX_CASES_BYTES, runCases } from '../../../../policy/replay/cases.ts';
+import { MAX_ISSUES } from '../../../../policy/source/report.ts';
 import { formatSourceIssue, type SourceIssue } from '../../../../policy/source/source-issue.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import { passkeyFingerprint } from '../../../common/text/passkey-fingerprint.ts';
 import { readFileBytes } from '../../input/files.ts';
-import { policyOf, warnOfFindings } from '../../input/policy-file.ts';
+import { policyOf } from '../../input/policy-file.ts';
 import { jsonOption } from '../../shared/common-options.ts';
 import type { CliContext } from '../../shared/context.ts';
 import { json, printable, write } from '../../shared/output.ts';
@@ -75,7 +76,9 @@ function addDiff(policy: Command, context: CliContext): void {
       const newText = readActivePolicy(after, { file: next });
       const result = diffPolicyTexts(oldText, newText, undefined, Date.now());
       if (!result.ok) throw invalidFileError(result.issues[0]?.file ?? next, result.issues);
-      warnOfFindings(context, next, addedFindings(oldText.loaded, newText.loaded));
+      for (const issue of changeRefusals(oldText, newText, { file: next }).slice(0, MAX_ISSUES)) {
+        context.warn?.(`a broker refuses this change: ${formatSourceIssue(issue)}`);
+      }
       const text = diffLines(result.diff, passkeyFingerprint)
         .map((line) => `${printable(line)}\n`)
         .join('');
