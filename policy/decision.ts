@@ -156,7 +156,10 @@ export interface RuleVerdict {
   readonly matched: boolean;
   /** True if the rule was evaluated for the delegating subject instead of the caller. */
   readonly forSubject?: boolean | undefined;
-  /** The failed terms, or a matching rule's remaining requirement, such as `needs 2 approvals of treasury, within 15m`. */
+  /**
+   * The failed terms, a matching allow rule's remaining requirement, such as `needs 2 approvals of treasury, within 15m`,
+   * or the evaluation error that makes a deny rule match.
+   */
   readonly missing: readonly string[];
 }
 

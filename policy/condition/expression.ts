@@ -20,6 +20,7 @@ import type { FactContext, Shape } from './fact-shapes.ts';
 import { describeShape } from './fact-types.ts';
 import { ConnectionFacts, FactsError, KeyFacts, RequestFacts, WorkloadFacts } from './facts.ts';
 import { beginPatternSteps, LinearPattern, PatternStepsError } from './linear-pattern.ts';
+import { requireEqualTypes } from './strict-types.ts';
 import { type Path, wholeReads } from './whole-reads.ts';
 
 /** The result type: a boolean for `condition`, an integer for `monotonic`, a string or integer for `unique`. */
@@ -146,6 +147,7 @@ export function compileExpression(
     if (!RESULT_TYPES[kind].includes(type)) {
       return { ok: false, message: `is ${describeType(type)}, but must be ${EXPECTED[kind]}`, offset: 0 };
     }
+    requireEqualTypes(parsed.ast, text);
     if (context !== undefined) {
       // Parse again: binding and the library's type checker have modified the first tree.
       const { shape, warnings } = checkFacts(environment.parse(text).ast as ASTNode, text, context);
@@ -258,7 +260,8 @@ class CelExpression implements Expression {
 function evaluationErrorMessage(error: unknown): string {
   if (error instanceof EvaluationError || error instanceof CelTypeError)
     return sanitizeMessage(error.summary);
-  if (error instanceof FactsError || error instanceof PatternStepsError) return error.message;
+  if (error instanceof FactsError || error instanceof PatternStepsError)
+    return sanitizeMessage(error.message);
   return 'the expression cannot be evaluated';
 }
 

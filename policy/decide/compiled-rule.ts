@@ -121,10 +121,7 @@ export function verdictOf(rule: CompiledRule, asked: EvaluationContext): RuleVer
   if (missing.length > 0 || dynamic === undefined) {
     return { rule: rule.id, effect: rule.effect, matched: missing.length === 0, missing };
   }
-  if (rule.effect === 'deny') {
-    const escapes = dynamic.escapes(view);
-    return { rule: rule.id, effect: 'deny', matched: escapes.length === 0, missing: escapes };
-  }
+  if (rule.effect === 'deny') return denyVerdict(rule.id, dynamic, view);
   const gaps = dynamic.gaps(view, [], true);
   const isObserving = dynamic.isDryRunActive(view);
   if (gaps.length === 0 && dynamic.quorum !== undefined) {
@@ -137,6 +134,12 @@ export function verdictOf(rule: CompiledRule, asked: EvaluationContext): RuleVer
     matched: gaps.length === 0 || isObserving,
     missing: isObserving ? gaps.map((gap) => `dry run: ${gap}`) : gaps,
   };
+}
+
+function denyVerdict(rule: string, dynamic: DynamicTermsEvaluator, view: EvaluationContext): RuleVerdict {
+  const escapes = dynamic.escapes(view);
+  if (escapes.length > 0) return { rule, effect: 'deny', matched: false, missing: escapes };
+  return { rule, effect: 'deny', matched: true, missing: dynamic.failures(view) };
 }
 
 function operationsText({ deniesAll, operations }: CompiledRule): string {

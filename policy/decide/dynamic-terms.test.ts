@@ -111,20 +111,18 @@ describe('a deny rule', () => {
   });
 
   it.each([
-    ['true', 'no'],
-    ['request.bytes > 100', 'a'],
-    ['1 / 0 == 1', 'no'],
-    ['request.bytes > 100 || connection.peerAddress == "10.0.0.7"', 'no'],
-    ['dyn("text")', 'no'],
+    ['true', 'no', []],
+    ['request.bytes > 100', 'a', ['condition is false']],
+    ['1 / 0 == 1', 'no', ['condition failed: division by zero']],
+    ['request.bytes > 100 || connection.peerAddress == "10.0.0.7"', 'no', []],
+    ['dyn("text")', 'no', ['condition failed: the value is not a boolean']],
   ])(
     'applies unless its condition is false: with the condition %s, the deciding rule is `%s`',
-    (when, rule) => {
+    (when, rule, missing) => {
       const set = policySet(`{id: a, ${OK}}`, `{id: no, effect: deny, ${OK}, when: '${when}'}`);
       expect(set.decide(asked()).rule).toBe(rule);
       const verdict = set.explain(asked()).considered[1];
-      expect(verdict).toMatchObject(
-        rule === 'no' ? { matched: true, missing: [] } : { matched: false, missing: ['condition is false'] },
-      );
+      expect(verdict).toMatchObject({ matched: rule === 'no', missing });
       expect(set.decide({ ...asked(), decisionInputs: undefined }).rule).toBe('no');
     },
   );

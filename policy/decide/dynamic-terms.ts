@@ -129,6 +129,12 @@ export class DynamicTermsEvaluator {
     return unmatched?.escapes(context, decisionInputs) ?? [];
   }
 
+  /** Returns the evaluation errors because of which a deny rule matches. */
+  failures(context: EvaluationContext): readonly string[] {
+    if (context.decisionInputs === undefined) return [];
+    return this.#denyChecks.flatMap((check) => check.failure?.(context) ?? []);
+  }
+
   /** Rechecks the time-dependent terms of an allow rule that matched earlier. */
   stillMatches(context: EvaluationContext): boolean {
     let seen = context;

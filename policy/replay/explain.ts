@@ -89,5 +89,6 @@ export function nearestFirst(verdicts: readonly RuleVerdict[]): RuleVerdict[] {
 
 // Sorts by the number of failed terms, then deny before allow. The sort is stable, so ties keep file order.
 function distanceFromMatch(verdict: RuleVerdict): number {
+  if (verdict.effect === 'deny' && verdict.matched) return 0;
   return verdict.missing.length * 2 + Number(verdict.effect === 'allow');
 }

@@ -128,7 +128,7 @@ function describeExhaustedLimit(limit: Limit, retryAfterMs: number | undefined):
 /** Explains a denial by naming the deny rule that matched, or the failed terms of the closest allow rule. */
 export function explainDenial(explained: ExplainedDecision): string {
   const denying = explained.considered.find(({ effect, matched }) => effect === 'deny' && matched);
-  if (denying !== undefined) return `denied by the rule ${denying.rule}`;
+  if (denying !== undefined) return [`denied by the rule ${denying.rule}`, ...denying.missing].join(': ');
   if (explained.missing !== undefined) return `no rule allows it; ${explained.missing.join('; ')}`;
   const [nearest] = explained.considered
     .filter(({ effect, matched, forSubject }) => effect === 'allow' && !matched && forSubject !== true)

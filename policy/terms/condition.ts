@@ -27,6 +27,10 @@ export const CONDITION: Term<'when', 'when'> = {
         const result = condition.evaluate(context);
         return !result.ok || result.value !== false;
       },
+      failure(context) {
+        const result = condition.evaluate(context);
+        return result.ok ? undefined : `condition failed: ${result.message}`;
+      },
       escapes: () => ['condition is false'],
     };
   },

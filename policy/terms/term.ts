@@ -103,6 +103,8 @@ export interface AllowCheck {
 export interface DenyCheck {
   /** Must be true in case of doubt or error. */
   matches(context: EvaluationContext, inputs: DecisionInputs): boolean;
+  /** Returns the evaluation error that makes `matches` true, if any. */
+  failure?(context: EvaluationContext): string | undefined;
   /** Says why `matches` is false. */
   escapes(context: EvaluationContext, inputs: DecisionInputs): readonly string[];
 }
