@@ -6,6 +6,7 @@
 import type { ASTNode } from '@marcbachmann/cel-js';
 import { nearestName } from '../source/source-issue.ts';
 import { networkSearchedAsText, neverFoundInAddress } from './address-text.ts';
+import { type Bias, biasOf } from './bias.ts';
 import { FactError } from './bounds.ts';
 import {
   BOOL,
@@ -28,6 +29,8 @@ type Scope = ReadonlyMap<string, Shape>;
 export interface FactWarning {
   readonly offset: number;
   readonly message: string;
+  /** The effect on the whole expression. */
+  readonly bias: Bias;
 }
 
 /** `root` must be the parser's unmodified tree. @throws FactError at the mistake, with a fix if there is one */
@@ -36,7 +39,7 @@ export function checkFacts(
   source: string,
   context: FactContext,
 ): { readonly shape: Shape; readonly warnings: readonly FactWarning[] } {
-  const check = new FactCheck(source);
+  const check = new FactCheck(root, source);
   const shape = check.shapeOf(root, new Map(Object.entries(variableShapes(context))));
   return { shape, warnings: check.warnings };
 }
@@ -76,11 +79,13 @@ function isAddress(shape: Shape | undefined): boolean {
 
 class FactCheck {
   readonly warnings: FactWarning[] = [];
+  readonly #root: ASTNode;
   readonly #messages: TypeErrorFormatter;
   /** The string literals that each variable of an enclosing loop ranges over. */
   #loopTexts: ReadonlyMap<string, readonly string[]> = new Map();
 
-  constructor(source: string) {
+  constructor(root: ASTNode, source: string) {
+    this.#root = root;
     this.#messages = new TypeErrorFormatter(source);
   }
 
@@ -115,9 +120,9 @@ class FactCheck {
         return this.#mustBe(node.args, this.shapeOf(node.args, scope), ['whole', 'number'], 'a number');
       case '==':
       case '!=':
-        return this.#equality(node.op, node.args[0], node.args[1], scope);
+        return this.#equality(node, scope);
       case 'in':
-        return this.#membership(node.args[0], node.args[1], scope);
+        return this.#membership(node, scope);
       case '<':
       case '<=':
       case '>':
@@ -196,18 +201,21 @@ class FactCheck {
     return isKnown ? { kind: 'record', fields, isLiteral: true } : UNKNOWN;
   }
 
-  #equality(op: '==' | '!=', left: ASTNode, right: ASTNode, scope: Scope): Shape {
+  #equality(test: ASTNode & { readonly op: '==' | '!=' }, scope: Scope): Shape {
+    const { op } = test;
+    const [left, right] = test.args;
     const [a, b] = [this.shapeOf(left, scope), this.shapeOf(right, scope)];
     const obstacle = mismatch(a, b);
     if (obstacle === undefined) {
-      this.#warnOfImpossibleValue([left, a], [right, b]);
+      this.#warnOfImpossibleValue(test, [left, a], [right, b]);
       return BOOL;
     }
     const always = op === '==' ? 'is never equal to' : 'is always unequal to';
     throw this.#error(left, this.#messages.comparison(op, always, [left, a], [right, b], obstacle));
   }
 
-  #membership(value: ASTNode, list: ASTNode, scope: Scope): Shape {
+  #membership(test: ASTNode & { readonly op: 'in' }, scope: Scope): Shape {
+    const [value, list] = test.args;
     const [a, b] = [this.shapeOf(value, scope), this.shapeOf(list, scope)];
     switch (b.kind) {
       case 'unknown':
@@ -227,7 +235,7 @@ class FactCheck {
           const obstacle = mismatch(a, item);
           const node = nodes[i] ?? list;
           if (obstacle === undefined) {
-            this.#warnOfImpossibleValue([value, a], [node, item]);
+            this.#warnOfImpossibleValue(test, [value, a], [node, item]);
             continue;
           }
           throw this.#error(
@@ -253,6 +261,7 @@ class FactCheck {
 
   /** Warns about a comparison with a valid enumerated value that cannot occur for the rule's operations. */
   #warnOfImpossibleValue(
+    test: ASTNode,
     ...[one, other]: readonly [readonly [ASTNode, Shape], readonly [ASTNode, Shape]]
   ): void {
     for (const [[fact, a], [, b]] of [
@@ -263,10 +272,11 @@ class FactCheck {
         continue;
       const [word = ''] = b.words ?? [];
       if (a.possible.includes(word)) continue;
-      this.warnings.push({
-        offset: fact.start,
-        message: `\`${this.#messages.text(fact)}\` is never "${word}" for the operations of the rule`,
-      });
+      this.#warn(
+        test,
+        test.op === '!=' ? 'true' : 'false',
+        `\`${this.#messages.text(fact)}\` is never "${word}" for the operations of the rule: remove this comparison, or add the operation that you meant to \`operations\``,
+      );
     }
   }
 
@@ -327,10 +337,7 @@ class FactCheck {
       this.#mustBe(receiver, shape, ['timestamp', 'duration'], 'a timestamp');
       return INTEGER_SHAPE;
     }
-    if (['contains', 'matches', 'indexOf'].includes(name) && LIST_CLAIM.test(this.#messages.text(receiver))) {
-      const message = `${name}() also finds a part of another item's name: test a list claim with hasItem()`;
-      this.warnings.push({ offset: receiver.start, message });
-    }
+    this.#warnOfListText(node);
     const result = Object.hasOwn(TEXT_METHODS, name) ? TEXT_METHODS[name] : undefined;
     if (result === undefined || shape.kind === 'unknown') return result ?? UNKNOWN;
     if (shape.kind === 'list' || shape.kind === 'literal-list') {
@@ -351,14 +358,35 @@ class FactCheck {
     ofArgument: Shape | undefined,
   ): void {
     const [method, receiver, [argument]] = node.args;
-    const messages = [
-      ...(isAddress(shape) ? this.#textsOf(argument).map((text) => neverFoundInAddress(method, text)) : []),
-      ...(isAddress(ofArgument)
-        ? this.#textsOf(receiver).map((text) => networkSearchedAsText(method, text))
-        : []),
-    ];
-    const message = messages.find((one) => one !== undefined);
-    if (message !== undefined) this.warnings.push({ offset: receiver.start, message });
+    if (isAddress(shape)) {
+      const message = this.#textsOf(argument)
+        .map((text) => neverFoundInAddress(method, text))
+        .find(Boolean);
+      if (message !== undefined) this.#warn(node, 'false', message);
+    }
+    if (isAddress(ofArgument)) {
+      const message = this.#textsOf(receiver)
+        .map((text) => networkSearchedAsText(method, text))
+        .find(Boolean);
+      // The text of a network contains some addresses outside it, and the empty one.
+      if (message !== undefined) this.#warn(node, 'either', message);
+    }
+  }
+
+  #warnOfListText(node: ASTNode & { readonly op: 'rcall' }): void {
+    const [method, receiver] = node.args;
+    if (!['contains', 'matches', 'indexOf', 'lastIndexOf'].includes(method)) return;
+    const claim = this.#messages.text(receiver);
+    if (!LIST_CLAIM.test(claim)) return;
+    this.#warn(
+      node,
+      method === 'contains' ? 'true' : 'either',
+      `${method}() also finds a part of another item's name: test each item with \`${claim}.hasItem("NAME")\``,
+    );
+  }
+
+  #warn(test: ASTNode, bias: Bias, message: string): void {
+    this.warnings.push({ offset: test.start, message, bias: biasOf(this.#root, test, bias) });
   }
 
   /** Returns the string literals that the node is, lists or ranges over. */

@@ -67,6 +67,6 @@ test('recommends hasItem() instead of a substring test on groups', () => {
   const rule = (when: string) => ({
     rules: [{ id: 'r', workloads: [id('login/*')], keys: ['a/b'], operations: ['sign'], when }],
   });
-  expect(JSON.stringify(load(rule('claims.sso.groups.contains("a")')).warnings)).toContain('hasItem(');
+  expect(load(rule('claims.sso.groups.contains("a")')).issues[0]?.message).toContain('hasItem(');
   expect(load(rule('"a" in claims.sso.groups')).issues[0]?.message).toContain('hasItem(');
 });

@@ -1,12 +1,13 @@
 /** Validates and evaluates the CEL expressions in a rule's terms. */
 
+import type { Bias } from '../condition/bias.ts';
 import {
   compileExpression,
   type Evaluation,
   type Expression,
   type ExpressionKind,
 } from '../condition/expression.ts';
-import type { Operation } from '../operations.ts';
+import type { RuleDocument } from '../schema/schema.ts';
 import type { YamlPath } from '../source/source.ts';
 import type { EvaluationContext } from './evaluation-context.ts';
 import type { DynamicParts, RuleContext } from './term.ts';
@@ -15,9 +16,10 @@ export function checkExpression(
   text: string,
   kind: ExpressionKind,
   path: YamlPath,
-  operations: readonly Operation[],
+  rule: RuleDocument,
   { report, profiles, sources, expressions }: RuleContext,
 ): void {
+  const { operations } = rule;
   const cacheKey = `${kind} ${operations.join()} ${text}`;
   let compiled = expressions.get(cacheKey);
   if (compiled === undefined) {
@@ -31,8 +33,26 @@ export function checkExpression(
     else report.refuseWithin(path, offset, words);
     return;
   }
-  for (const { message, offset } of compiled.warnings)
-    report.warn(path, `${message}${positionSuffix(text, offset)}`);
+  for (const { message, offset, bias } of compiled.warnings) {
+    const words = `${message}${positionSuffix(text, offset)}`;
+    const harm = harmOf(bias, rule);
+    if (harm === undefined) report.warn(path, words);
+    else
+      report.refuseIfNew(
+        ['mistaken-test', rule.id, message],
+        path,
+        `the rule \`${rule.id}\` ${harm}: ${words}`,
+      );
+  }
+}
+
+/** Returns undefined if the mistake cannot allow more than the author meant. */
+function harmOf(bias: Bias, { effect, quorum, limits, guards, windows }: RuleDocument): string | undefined {
+  if (effect === 'deny') return bias === 'true' ? undefined : 'may deny less than it says';
+  if (bias !== 'false') return 'may allow more than it says';
+  // Another rule may serve the requests that this one misses, without these terms.
+  const isStrict = [quorum, limits, guards, windows].some((term) => term !== undefined);
+  return isStrict ? 'may miss requests that its terms should hold for' : undefined;
 }
 
 // Issues in a multi-line expression point at its start, so add the position within it.

@@ -62,7 +62,7 @@ function loadGuards(rule: RuleDocument, path: YamlPath, context: RuleContext): L
     }
     const kind = monotonic === undefined ? 'unique' : 'monotonic';
     const expression = monotonic ?? unique ?? '';
-    checkExpression(expression, kind, [...at, kind], rule.operations, context);
+    checkExpression(expression, kind, [...at, kind], rule, context);
     const id = `${rule.id}/${kind}/${expression}`;
     if (guards.some((other) => other.id === id)) report.refuse(at, 'this guard duplicates an earlier one');
     guards.push({ id, kind, expression });

@@ -183,8 +183,11 @@ describe('policy check', () => {
     expect(warnings(TIED, PLAIN)).toContain('`tied` has no effect');
   });
 
-  const withCondition = (when: string) =>
-    warnings({ ...PLAIN, when: when.replaceAll('$', 'connection.peerAddress') });
+  const withCondition = (text: string) => {
+    const when = text.replaceAll('$', 'connection.peerAddress');
+    const checked = checkPolicy(file([{ ...PLAIN, when }]));
+    return [...checked.issues, ...checked.warnings].map(({ message }) => message).join('\n');
+  };
 
   it.each([
     '$.startsWith("10.0.0.0/24")',
@@ -196,7 +199,7 @@ describe('policy check', () => {
     '$.startsWith("2001:0db8:")',
     '["10.", "10.0.0.0/24"].exists(n, $.startsWith(n))',
     '"10.0.0.0/24".contains($)',
-  ])('warns that %s matches no network', (when) => {
+  ])('says that %s matches no network', (when) => {
     expect(withCondition(when)).toContain('use `networks`');
   });
 

@@ -96,8 +96,8 @@ export const RULE_FIELDS = {
     term: CONDITION,
     addingRestricts: true,
     keepsState: false,
-    checkSyntax({ when, operations }, at, context) {
-      if (when !== undefined) checkExpression(when, 'condition', at, operations, context);
+    checkSyntax(rule, at, context) {
+      if (rule.when !== undefined) checkExpression(rule.when, 'condition', at, rule, context);
     },
     direction: () => addedOr(stricterCondition),
   },
@@ -122,9 +122,9 @@ export const RULE_FIELDS = {
     term: IDENTITY,
     addingRestricts: false,
     keepsState: false,
-    checkSyntax({ statements = [], operations }, at, context) {
-      for (const [i, { subject }] of statements.entries()) {
-        checkExpression(subject, 'unique', [...at, i, 'subject'], operations, context);
+    checkSyntax(rule, at, context) {
+      for (const [i, { subject }] of (rule.statements ?? []).entries()) {
+        checkExpression(subject, 'unique', [...at, i, 'subject'], rule, context);
       }
     },
     direction: ({ eachKept, fields }) =>
