@@ -126,6 +126,8 @@ export interface Allowance {
   readonly rule: string;
   /** The two matching rules of a delegated request. `rule` is then the one with a quorum or `emergency`, or else the actor's. */
   readonly rules?: { readonly actor: string; readonly subject: string } | undefined;
+  /** The further rules whose terms it includes, such as a tenant's beside the platform's. See `decide/precedence.ts`. */
+  readonly joined?: readonly string[] | undefined;
   readonly limits: readonly Limit[];
   readonly guards: readonly Guard[];
   readonly quorum?: Quorum | undefined;
@@ -174,6 +176,7 @@ export interface Decision {
    * within each class. The first with capacity decides. Absent for a denial, or if `rule` is unconditional.
    */
   readonly alternatives?: readonly Allowance[] | undefined;
+  /** Also set for a denial. */
   readonly observed?: readonly DryRunOutcome[] | undefined;
   /** For an allowed request for emergency access, why a rule with `emergency` does not match, if the caller can fix it. */
   readonly emergencyDenial?: Decision | undefined;
@@ -323,6 +326,8 @@ export interface PolicySet extends ApprovalPolicy {
   keyPatterns(spiffeId: string): readonly Pattern[];
   /** Returns the ids of the allow and deny rules that `decide` considers for this query, ignoring `decisionInputs`. */
   applicableRuleIds(query: KeyUseQuery): string[];
+  /** Returns the ids of the allow rules for a workload, key and operation, whatever their algorithms and terms. */
+  allowRuleIds(spiffeId: string, key: string, operation: Operation): string[];
   /** Every allow rule by id, with its `dormant-after`, `freshness` and `not-before` (in Unix milliseconds). */
   readonly allowRules: ReadonlyMap<
     string,

@@ -1,6 +1,7 @@
 /** Restricts a use to tokens in the broker's region or the rule's `other-regions`, and in the key's residency. */
 
 import type { TokenAdapter } from '../../hsm-adapters/adapter.ts';
+import { rulesOf } from '../../policy/decide/delegation.ts';
 import type { Allowance, Decision, PolicySet } from '../../policy/decision.ts';
 import { ANY_REGION } from '../../policy/names/region.ts';
 import { Failure } from '../common/errors/failure.ts';
@@ -8,7 +9,7 @@ import type { KeyVersion } from '../keys/key-catalog.ts';
 import type { TokenKeys } from '../keys/token-keys.ts';
 import type { Permitted } from './use.ts';
 
-type Rules = Pick<Allowance, 'rule' | 'rules'>;
+type Rules = Pick<Allowance, 'rule' | 'rules' | 'joined'>;
 
 export class TokenRegionFilter {
   readonly #keys: TokenKeys;
@@ -69,7 +70,7 @@ export class TokenRegionFilter {
       this.#policy()
         .otherRegions.get(rule)
         ?.some((region) => region === ANY_REGION || region === token.region) === true;
-    return by.rules === undefined ? allows(by.rule) : allows(by.rules.actor) && allows(by.rules.subject);
+    return rulesOf(by).every(allows);
   }
 
   /** Uses the same reason as an unreachable token, because another broker may have a suitable one. */

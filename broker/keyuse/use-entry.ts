@@ -192,16 +192,19 @@ function inputsOf(
   if (costs === undefined && observed.length === 0 && rules === undefined) {
     return decisionInputFields(permitted);
   }
-  const notes: EntryValue[] = observed
-    .slice(0, 8)
-    .map(({ rule, missing }) => [rule, (missing[0] ?? '').slice(0, 128)]);
   const all = {
     ...decisionInputFields(permitted),
     ...costs,
     ...(rules === undefined ? {} : { rules }),
-    ...(notes.length === 0 ? {} : { observed: notes }),
+    ...observedFields(observed),
   };
   return fits(all) ? all : withRoomFor(costs ?? {}, permitted);
+}
+
+/** Returns the verdicts of dry-run rules: for each, its first unmet term. */
+export function observedFields(observed: UseReservation['observed'] = []): { observed?: EntryValue } {
+  const notes = observed.slice(0, 8).map(({ rule, missing }) => [rule, (missing[0] ?? '').slice(0, 128)]);
+  return notes.length === 0 ? {} : { observed: notes };
 }
 
 /** Returns what a restart, reconciliation or a report counts again from the entry, or undefined if there is nothing. */
@@ -216,7 +219,7 @@ function costFields(
     charges.length > 0 || guards.length > 0 || approval !== undefined || guessLimit !== undefined;
   // A use that reserves and stores nothing is not tracked across restarts, so its entry has no digest.
   const digest = request !== undefined && (hasCosts || request.isKept) ? request.storedDigest : undefined;
-  const flag = allowance?.isBreakGlass ? { breakGlass: true } : undefined;
+  const flag = allowanceFields(allowance);
   if (!hasCosts && digest === undefined && tried === undefined) return flag;
   return {
     ...flag,
@@ -227,6 +230,11 @@ function costFields(
     ...(approval === undefined ? {} : { approval: approval.record }),
     ...(tried === undefined ? {} : { tried }),
   };
+}
+
+function allowanceFields(allowance: UseReservation['allowance']): { [name: string]: EntryValue } | undefined {
+  const joined = allowance?.joined && { joined: allowance.joined };
+  return allowance?.isBreakGlass ? { ...joined, breakGlass: true } : joined;
 }
 
 function fits(inputs: object): boolean {

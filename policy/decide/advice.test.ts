@@ -91,19 +91,6 @@ it.each([
   },
 );
 
-it.each([
-  ['ssh', SSH, ssh('deploy')],
-  ['jwt', 'sign-jwt', 'jwt: { audiences: [a] }'],
-])(
-  "`policy check` warns that `mode: observe` stops enforcing a rule's `%s` constraints",
-  (name, operation, terms) => {
-    expect(warnings(operation, terms)).not.toContain('observe');
-    expect(warnings(operation, `${terms}, mode: observe, until: "2026-06-05T00:00:00Z"`)).toContain(
-      `\`mode: observe\` lifts the \`${name}\` constraints`,
-    );
-  },
-);
-
 it('a denial names the ticket of an emergency rule only to a caller that asks for emergency access', () => {
   const terms = `${ssh('deploy')}, ${TICKET}, ${EMERGENCY}`;
   expect(advice(terms)).toBeUndefined();

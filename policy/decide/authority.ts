@@ -45,7 +45,8 @@ function authorityJson(
     ...shared
   } = about;
   // A rule holds the definitions of the named limits that it lists.
-  const { limitUsers, namedLimits: _definitions, ...unhandled } = shared;
+  // Each use is decided anew, so an approval does not depend on which overlaps last.
+  const { limitUsers, namedLimits: _definitions, lasting: _overlaps, ...unhandled } = shared;
   unhandled satisfies Record<string, never>;
   const groups = (names: readonly string[]): object =>
     Object.fromEntries(names.map((name) => [name, (members.get(name) ?? []).toSorted()]));

@@ -36,7 +36,8 @@ function timedObstacles(
   const obstacles = denies.filter((deny) => !overrides(allow, deny));
   if (!obstacles.every(isTemporary)) return [];
   const { dynamic } = allow;
-  if (dynamic === undefined || dynamic.isDryRunActive(context)) return obstacles;
+  if (dynamic === undefined) return obstacles;
+  if (dynamic.isDryRunActive(context)) return dynamic.inDryRun.matchesWhenOpen(context) ? obstacles : [];
   if (dynamic.isClosed(context)) obstacles.push(allow);
   if (obstacles.length === 0) return [];
   return dynamic.matchesWhenOpen(context) ? obstacles : [];

@@ -44,8 +44,10 @@ import {
 } from './compiled-rule.ts';
 import { combineDecisions, subjectQuery } from './delegation.ts';
 import { ownershipOf } from './ownership.ts';
+import { Peers } from './peers.ts';
 import { OtherAddresses, worksFrom } from './place.ts';
-import { evaluatePlan, makePlan, type Plan } from './plan.ts';
+import { evaluatePlan, makePlan, matchingOf, type Plan } from './plan.ts';
+import { isDryRun, Precedence } from './precedence.ts';
 import { decideMigration } from './raw-migration.ts';
 import { lifecycleQuorumOf, quorumsOf } from './rule-quorum.ts';
 import { RuleTable } from './rule-table.ts';
@@ -121,6 +123,7 @@ class CompiledPolicy implements PolicySet {
   readonly #groups: ReadonlyMap<string, ReadonlySet<string>>;
   readonly #requestsAs: ReadonlyMap<string, readonly Pattern[]>;
   readonly #table: RuleTable;
+  readonly #precedence: Precedence;
   readonly #roles: readonly LoadedRole[];
   readonly #defaultDeny: Decision;
   readonly #byWorkload: PatternIndex;
@@ -157,6 +160,7 @@ class CompiledPolicy implements PolicySet {
       ]),
     );
     this.#table = table;
+    this.#precedence = new Precedence(loaded);
     this.#byWorkload = table.byWorkload;
     this.#byKey = table.byKey;
     this.#byTypedKey = table.byTypedKey;
@@ -226,23 +230,34 @@ class CompiledPolicy implements PolicySet {
   }
 
   #planFor(query: KeyUseQuery, pair: PairRules): Plan {
-    if (query.decisionInputs?.content === 'payload') return this.#payloadPlan(query);
+    if (query.decisionInputs?.content === 'payload') return this.#payloadPlan(query, pair);
     const { operation, frozenRules = EMPTY_SET, viewAgeMs = 0 } = query;
     const mayDisableRules = frozenRules.size > 0 || viewAgeMs > MIN_FRESHNESS_MS;
     if (mayDisableRules && pair.rules.some((rule) => isRuleDisabled(rule, query)))
-      return makePlan(this.#applicableRules(query), this.#defaultDeny);
+      return this.#makePlan(this.#applicableRules(query), pair, operation);
     return this.#plan(pair, operation, canonicalAlgorithmName(query.algorithm));
   }
 
-  #payloadPlan(query: KeyUseQuery): Plan {
+  #payloadPlan(query: KeyUseQuery, pair: PairRules): Plan {
     const all = this.#applicableRules(query);
     const rules = all.filter(appliesToPayload);
-    if (rules.length > 0 || all[0] === undefined) return makePlan(rules, this.#defaultDeny);
+    if (rules.length > 0 || all[0] === undefined) return this.#makePlan(rules, pair, query.operation);
     return { decision: { ...this.#defaultDeny, missing: [`rule ${all[0].id}: ${NO_PAYLOAD}`] } };
+  }
+
+  #makePlan(rules: readonly CompiledRule[], pair: PairRules, operation: Operation): Plan {
+    return makePlan(rules, Peers.of(pair.rules, operation, this.#precedence), this.#defaultDeny);
   }
 
   applicableRuleIds(query: KeyUseQuery): string[] {
     return this.#applicableRules(query).map(({ id }) => id);
+  }
+
+  allowRuleIds(spiffeId: string, key: string, operation: Operation): string[] {
+    const rules = this.#pair(spiffeId, key)?.rules ?? [];
+    return rules
+      .filter((rule) => rule.effect === 'allow' && rule.operations.includes(operation))
+      .map(({ id }) => id);
   }
 
   #applicableRules(query: KeyUseQuery): CompiledRule[] {
@@ -257,9 +272,12 @@ class CompiledPolicy implements PolicySet {
     const decision = this.decide(query);
     const verdicts = (asked: KeyUseQuery) => {
       const context = new EvaluationContext(asked, this.maxClockDoubtMs);
+      const pair = this.#pair(asked.spiffeId, asked.key);
+      const matching = pair && matchingOf(this.#planFor(asked, pair), context);
       return this.#loaded.rules.map(({ index }) => {
         const rule = this.#table.rule(index);
-        return withOverride(verdictOf(rule, context), rule, decision);
+        const verdict = withOverride(verdictOf(rule, context), rule, decision);
+        return matching?.explain(rule, verdict) ?? verdict;
       });
     };
     const theirs = subjectQuery(query);
@@ -372,10 +390,15 @@ class CompiledPolicy implements PolicySet {
 
   jwtNotBefore(spiffeId: string, key: string, subject?: string): JwtNotBefore {
     const ids = subject === undefined ? [spiffeId] : [spiffeId, subject];
-    const rules = ids.flatMap((id) => this.#pair(id, key)?.rules ?? []);
-    const asked = rules.flatMap(({ effect, operations, dynamic }) =>
-      effect === 'allow' && operations.includes('sign-jwt') ? (dynamic?.jwtNotBefore ?? []) : [],
-    );
+    const asked = ids.flatMap((id) => {
+      const all = this.#pair(id, key)?.rules ?? [];
+      const rules = all.filter(
+        ({ effect, operations }) => effect === 'allow' && operations.includes('sign-jwt'),
+      );
+      // Beside an enforced rule, a dry run must not change the token.
+      const enforced = rules.filter(({ loaded }) => !isDryRun(loaded));
+      return (enforced.length > 0 ? enforced : rules).flatMap(({ dynamic }) => dynamic?.jwtNotBefore ?? []);
+    });
     return asked.includes('now') && !asked.includes('none') ? 'now' : 'none';
   }
 
@@ -424,10 +447,8 @@ class CompiledPolicy implements PolicySet {
     let byAlgorithm = pair.plans.get(operation);
     const known = byAlgorithm?.get(algorithm);
     if (known !== undefined) return known;
-    const plan = makePlan(
-      pair.rules.filter((rule) => appliesToOperation(rule, operation, algorithm)),
-      this.#defaultDeny,
-    );
+    const rules = pair.rules.filter((rule) => appliesToOperation(rule, operation, algorithm));
+    const plan = this.#makePlan(rules, pair, operation);
     // Callers choose these strings, so cache only known values.
     if (KNOWN_ALGORITHMS.has(algorithm) && OPERATIONS.includes(operation)) {
       if (byAlgorithm === undefined) {

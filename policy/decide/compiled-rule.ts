@@ -16,6 +16,7 @@ import type { DynamicTermsEvaluator } from './dynamic-terms.ts';
 export const KNOWN_ALGORITHMS: ReadonlySet<string> = new Set(['', ...ALGORITHMS]);
 
 export interface CompiledRule extends Omit<LoadedRule, 'dynamic'> {
+  readonly loaded: LoadedRule;
   readonly decision: Decision;
   readonly dynamic: DynamicTermsEvaluator | undefined;
 }
@@ -123,16 +124,16 @@ export function verdictOf(rule: CompiledRule, asked: EvaluationContext): RuleVer
   }
   if (rule.effect === 'deny') return denyVerdict(rule.id, dynamic, view);
   const gaps = dynamic.gaps(view, [], true);
-  const isObserving = dynamic.isDryRunActive(view);
   if (gaps.length === 0 && dynamic.quorum !== undefined) {
     const needs = [`needs ${describeQuorum(dynamic.quorum)}`];
     return { rule: rule.id, effect: 'allow', matched: true, missing: needs };
   }
+  const enforced = dynamic.isDryRunActive(view) ? dynamic.inDryRun.gaps(view, [], true) : gaps;
   return {
     rule: rule.id,
     effect: 'allow',
-    matched: gaps.length === 0 || isObserving,
-    missing: isObserving ? gaps.map((gap) => `dry run: ${gap}`) : gaps,
+    matched: enforced.length === 0,
+    missing: gaps.map((gap) => (enforced.includes(gap) ? gap : `dry run: ${gap}`)),
   };
 }
 

@@ -70,8 +70,14 @@ test("a per-workload limit of a shared rule charges both the actor's and the sub
 });
 
 test('each guard of a shared rule must have one value for actor and subject', () => {
-  const guarded = (value: number) => allow('shared', { guards: [{ value: 0 }, { value }] });
-  expect(combine(guarded(1), guarded(1)).alternatives[0].guards).toEqual([{ value: 0 }, { value: 1 }]);
+  const guarded = (value: number) =>
+    allow('shared', {
+      guards: [
+        { id: 'a', value: 0 },
+        { id: 'b', value },
+      ],
+    });
+  expect(combine(guarded(1), guarded(1)).alternatives[0].guards).toMatchObject([{ value: 0 }, { value: 1 }]);
   expect(combine(guarded(1), guarded(2))).toEqual(denial('one value for the actor and another'));
 });
 

@@ -4,14 +4,14 @@
  */
 
 import { fitInEntry } from '../counting/charges-size.ts';
-import type { Allowance, Decision, DryRunOutcome, KeyUseQuery, Limit } from '../decision.ts';
+import type { Allowance, Decision, DryRunOutcome, Guard, KeyUseQuery, Limit } from '../decision.ts';
 import type { Quorum } from '../quorum.ts';
 import { counterSubject } from '../rule/counter-subject.ts';
 import { sortedQuorum } from '../terms/sorted.ts';
 
 /** The most that fit in an audit entry when two rules are combined. */
-const MAX_LIMITS = 10;
-const MAX_GUARDS = 8;
+export const MAX_LIMITS = 10;
+export const MAX_GUARDS = 8;
 
 type DelegatedQuery = KeyUseQuery & { readonly actor: string };
 
@@ -35,19 +35,6 @@ export function subjectQuery(query: KeyUseQuery): DelegatedQuery | undefined {
 
 /** Combines the actor's decision (`own`), which must be an allow, with the subject's (`theirs`). */
 export function combineDecisions(own: Decision, theirs: Decision, query: DelegatedQuery): Decision {
-  const { policyHash } = own;
-  if (theirs.effect === 'deny') {
-    if (theirs.rule !== '') return theirs;
-    const missing = theirs.missing?.map((gap) => `the subject's ${gap}`);
-    if (theirs.closedWindows !== undefined) return { ...theirs, missing };
-    return { ...theirs, missing: missing ?? ["the subject's own rules do not allow it"] };
-  }
-  const pairs = allowances(own).flatMap((one) =>
-    allowances(theirs).map((other) => combineAllowances(one, other, query)),
-  );
-  const alternatives = pairs.filter((pair) => typeof pair !== 'string').sort((a, b) => rank(a) - rank(b));
-  const [first] = alternatives;
-  if (first === undefined) return { effect: 'deny', rule: '', policyHash, missing: [String(pairs[0])] };
   const watched = own.observed ?? [];
   const counted = watched.flatMap(({ limits }) => limits);
   const observed: DryRunOutcome[] = [
@@ -57,14 +44,36 @@ export function combineDecisions(own: Decision, theirs: Decision, query: Delegat
       limits: additionalLimits(counted, one.limits, query),
     })),
   ];
-  return {
-    effect: 'allow',
-    rule: first.rule,
-    policyHash,
-    emergencyDenial: own.emergencyDenial ?? theirs.emergencyDenial,
-    alternatives,
-    ...(observed.length === 0 ? {} : { observed }),
-  };
+  const decision = theirs.effect === 'deny' ? subjectDenial(theirs) : combineAllows(own, theirs, query);
+  return observed.length === 0 ? decision : { ...decision, observed };
+}
+
+function subjectDenial(theirs: Decision): Decision {
+  if (theirs.rule !== '') return theirs;
+  const missing = theirs.missing?.map((gap) => `the subject's ${gap.replace(/^the /, '')}`);
+  if (theirs.closedWindows !== undefined) return { ...theirs, missing };
+  return { ...theirs, missing: missing ?? ["the subject's own rules do not allow it"] };
+}
+
+function combineAllows(own: Decision, theirs: Decision, query: DelegatedQuery): Decision {
+  const { policyHash } = own;
+  const pairs = allowances(own).flatMap((one) =>
+    allowances(theirs).map((other) => combineAllowances(one, other, query)),
+  );
+  const alternatives = pairs.filter((pair) => typeof pair !== 'string').sort((a, b) => rank(a) - rank(b));
+  const [first] = alternatives;
+  if (first === undefined) return { effect: 'deny', rule: '', policyHash, missing: [String(pairs[0])] };
+  const emergencyDenial = own.emergencyDenial ?? theirs.emergencyDenial;
+  return { effect: 'allow', rule: first.rule, policyHash, emergencyDenial, alternatives };
+}
+
+/** Returns every rule whose terms the allowance has. */
+export function rulesOf({
+  rule,
+  rules,
+  joined = [],
+}: Pick<Allowance, 'rule' | 'rules' | 'joined'>): string[] {
+  return [...(rules === undefined ? [rule] : [rules.actor, rules.subject]), ...joined];
 }
 
 export function allowances({ rule, alternatives }: Decision): readonly Allowance[] {
@@ -89,18 +98,22 @@ function combineAllowances(own: Allowance, theirs: Allowance, query: DelegatedQu
   if (limits.length > Math.max(MAX_LIMITS, own.limits.length, theirs.limits.length))
     return `${names} have more than ${MAX_LIMITS} limits together`;
   if (!fitInEntry(limits)) return `the limits of ${names} do not fit in one audit entry`;
-  const isOneRule = own.rule === theirs.rule;
-  if (isOneRule && own.guards.some(({ value }, i) => value !== theirs.guards[i]?.value))
+  const isOwn = ({ id }: Guard): boolean => own.guards.some((guard) => guard.id === id);
+  const differs = ({ id, value }: Guard): boolean =>
+    own.guards.some((guard) => guard.id === id && guard.value !== value);
+  if (theirs.guards.some(differs))
     return `a guard of rule ${own.rule} has one value for the actor and another for the subject`;
-  const guards = isOneRule ? own.guards : [...own.guards, ...theirs.guards];
+  const guards = [...own.guards, ...theirs.guards.filter((guard) => !isOwn(guard))];
   if (guards.length > MAX_GUARDS) return `${names} have more than ${MAX_GUARDS} guards together`;
   const { rule, quorum, isBreakGlass } = rank(theirs) > rank(own) ? theirs : own;
   if (isBreakGlass && (own.quorum ?? theirs.quorum) !== undefined) {
     return `${names} mix emergency access with an ordinary quorum`;
   }
+  const joined = [...new Set([...(own.joined ?? []), ...(theirs.joined ?? [])])];
   return {
     rule,
     rules: { actor: own.rule, subject: theirs.rule },
+    ...(joined.length > 0 && { joined }),
     limits,
     guards,
     quorum,

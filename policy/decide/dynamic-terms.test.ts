@@ -369,12 +369,6 @@ describe('a rule with `mode: observe`', () => {
     expect(set.decide(asked({}, 'verify')).effect).toBe('deny');
     expect(policySet(rule, `{id: no, effect: deny, ${OK}}`).decide(asked()).rule).toBe('no');
   });
-
-  it('is tried after enforced rules, and its result is still reported when one of them allows the request', () => {
-    const both = policySet(rule, `{id: z, ${OK}}`);
-    expect(names(both.decide(asked()))).toEqual(['z', 'trial']);
-    expect(both.decide(asked())).toMatchObject({ rule: 'z', observed: [{ rule: 'trial' }] });
-  });
 });
 
 it("the list of operations that a workload may use on a key ignores the rules' expiry dates and conditions", () => {

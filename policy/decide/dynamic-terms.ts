@@ -5,9 +5,11 @@ import type { NetworkSet } from '../names/network.ts';
 import type { Operation } from '../operations.ts';
 import type { Quorum } from '../quorum.ts';
 import { exceededMaxAge, NO_PROOF } from '../rule/identity-terms.ts';
+import type { TypedConstraints } from '../rule/typed-rule.ts';
 import { isUsableClock, type Schedule } from '../rule/windows.ts';
-import { MAX_DRY_RUN_MS } from '../terms/dry-run.ts';
+import { enforcedInDryRun, MAX_DRY_RUN_MS } from '../terms/dry-run.ts';
 import type { EvaluationContext } from '../terms/evaluation-context.ts';
+import { LazyExpression } from '../terms/expressions.ts';
 import { IDENTITY } from '../terms/identity.ts';
 import { networkSetOf } from '../terms/networks.ts';
 import { TERMS_BY_STAGE } from '../terms/rule-terms.ts';
@@ -30,7 +32,11 @@ export class DynamicTermsEvaluator {
   readonly hasCondition: boolean;
   readonly jwtNotBefore: JwtNotBefore | undefined;
   readonly allowsPayload: boolean;
+  readonly typed: TypedConstraints;
   readonly #parts: DynamicParts;
+  readonly #operations: readonly Operation[];
+  #inDryRun: DynamicTermsEvaluator | undefined;
+  #condition: LazyExpression | undefined;
   readonly #checks: AllowCheck[] = [];
   readonly #callerChecks: AllowCheck[] = [];
   /** The checks that depend neither on the caller nor on an expression. */
@@ -52,7 +58,9 @@ export class DynamicTermsEvaluator {
     this.hasCondition = parts.when !== undefined;
     this.jwtNotBefore = parts.typed.jwt?.notBefore;
     this.allowsPayload = parts.typed.jwt?.finishedPayload === true;
+    this.typed = parts.typed;
     this.#parts = parts;
+    this.#operations = operations;
     this.#denyChecks = TERMS_BY_STAGE.flatMap(({ deny }) => (deny === 'refused' ? [] : (deny(parts) ?? [])));
     for (const term of TERMS_BY_STAGE) {
       const check = term.allow(parts, operations);
@@ -69,6 +77,23 @@ export class DynamicTermsEvaluator {
   /** Returns an allow rule's unmet terms, only the first unless `all`. Appends evaluated guards to `guards`. */
   gaps(context: EvaluationContext, guards: Guard[], all: boolean): readonly string[] {
     return gapsOf(this.#checks, context, guards, all);
+  }
+
+  /** The terms that the rule enforces during its dry run. */
+  get inDryRun(): DynamicTermsEvaluator {
+    this.#inDryRun ??= new DynamicTermsEvaluator(enforcedInDryRun(this.#parts), this.#operations);
+    return this.#inDryRun;
+  }
+
+  /** True only if `when` is false: not if it fails, or sees no claims because a statement is missing. */
+  isConditionFalse(context: EvaluationContext): boolean {
+    const { when, identity } = this.#parts;
+    if (when === undefined) return false;
+    const lacksStatement = identity?.statements && this.#identityCheck?.gaps(context, []).length;
+    if (lacksStatement && /\bclaims\b/.test(when)) return false;
+    this.#condition ??= new LazyExpression(when, 'condition');
+    const result = this.#condition.evaluate(this.#identityCheck?.contextAfter?.(context) ?? context);
+    return result.ok && result.value === false;
   }
 
   /** True if an allow rule's schedule does not admit the request. */

@@ -1,27 +1,34 @@
 /** Precomputes the rules for one identity, key, operation and algorithm, and evaluates them for each request. */
 
-import type { Allowance, Decision, DryRunOutcome, Guard } from '../decision.ts';
+import type { Decision } from '../decision.ts';
 import { featureToClose, NO_PROOF } from '../rule/identity-terms.ts';
 import { isForEmergencies, overrides } from '../terms/emergency.ts';
 import type { EvaluationContext } from '../terms/evaluation-context.ts';
 import { closedWindows } from './closed-windows.ts';
 import { type CompiledRule, denyRuleMatches } from './compiled-rule.ts';
+import { Matching } from './matching.ts';
+import type { Peers } from './peers.ts';
 
 /** Maximum length of `Decision.missing`. `explain` reports every reason. */
 const MAX_MISSING = 3;
 
 /** Either a constant decision, or the rules that must be evaluated for each request. */
-export type Plan =
-  | { readonly decision: Decision }
-  | {
-      readonly decision: undefined;
-      /** Deny rules, which may depend on the time or the request. */
-      readonly denies: readonly CompiledRule[];
-      /** In the order of `Decision.alternatives`. */
-      readonly allows: readonly CompiledRule[];
-    };
+export type Plan = { readonly decision: Decision } | OpenPlan;
 
-export function makePlan(rules: readonly CompiledRule[], defaultDeny: Decision): Plan {
+interface OpenPlan {
+  readonly decision: undefined;
+  /** Deny rules, which may depend on the time or the request. */
+  readonly denies: readonly CompiledRule[];
+  /** In the order of `Decision.alternatives`. */
+  readonly allows: readonly CompiledRule[];
+  readonly peers: Peers | undefined;
+}
+
+export function makePlan(
+  rules: readonly CompiledRule[],
+  peers: Peers | undefined,
+  defaultDeny: Decision,
+): Plan {
   const denies = rules.filter(({ effect }) => effect === 'deny');
   const allows = rules.filter(({ effect }) => effect === 'allow');
   const [first] = allows;
@@ -29,42 +36,22 @@ export function makePlan(rules: readonly CompiledRule[], defaultDeny: Decision):
   if (unconditionalDeny !== undefined && denies.every(({ dynamic }) => dynamic === undefined))
     return unconditionalDeny;
   if (first === undefined && denies.length === 0) return { decision: defaultDeny };
-  const isObserved = allows.some(({ dynamic }) => dynamic?.observeUntil !== undefined);
-  if (first !== undefined && first.dynamic === undefined && denies.length === 0 && !isObserved) return first;
-  return { decision: undefined, denies, allows };
+  if (first !== undefined && first.dynamic === undefined && denies.length === 0 && peers === undefined) {
+    return first;
+  }
+  return { decision: undefined, denies, allows, peers };
 }
 
-export function evaluatePlan(
-  { denies, allows }: Plan & { readonly decision: undefined },
-  context: EvaluationContext,
-  defaultDeny: Decision,
-): Decision {
-  const denying = denies.filter((deny) => denyRuleMatches(deny, context));
-  const alternatives: Allowance[] = [];
-  const observed: DryRunOutcome[] = [];
-  for (const rule of notDenied(allows, denying)) {
-    const { dynamic } = rule;
-    const guards: Guard[] = [];
-    const isObserving = dynamic?.isDryRunActive(context) === true;
-    const gaps = dynamic?.gaps(context, guards, isObserving) ?? [];
-    if (isObserving) observed.push({ rule: rule.id, missing: gaps, limits: dynamic.limits });
-    else if (gaps.length > 0) continue;
-    alternatives.push({
-      rule: rule.id,
-      limits: isObserving ? [] : (dynamic?.limits ?? []),
-      guards,
-      ...(dynamic?.quorum === undefined ? {} : { quorum: dynamic.quorum }),
-      ...(dynamic?.isEmergency && dynamic.quorum === undefined && { isBreakGlass: true }),
-      isOpenAt: (now, clockDoubtMs) => {
-        const then = context.at(now, clockDoubtMs);
-        if (denies.some((deny) => !overrides(rule, deny) && denyRuleMatches(deny, then))) return false;
-        if (dynamic === undefined) return true;
-        return isObserving ? dynamic.isDryRunActive(then) : dynamic.stillMatches(then);
-      },
-    });
-  }
+export function evaluatePlan(plan: OpenPlan, context: EvaluationContext, defaultDeny: Decision): Decision {
+  const denying = plan.denies.filter((deny) => denyRuleMatches(deny, context));
+  const matching = new Matching(notDenied(plan.allows, denying), plan, context);
+  const { alternatives, observed } = matching;
   const [first] = alternatives;
-  if (first === undefined) return denialOf(allows, denying, context, defaultDeny);
+  if (first === undefined) {
+    const serving = plan.allows.filter((rule) => matching.modeOf(rule) !== 'records');
+    const denial = withObstacles(denialOf(serving, denying, context, defaultDeny), matching);
+    return observed.length === 0 ? denial : { ...denial, observed };
+  }
   return {
     effect: 'allow',
     rule: first.rule,
@@ -72,8 +59,30 @@ export function evaluatePlan(
     alternatives,
     ...(observed.length === 0 ? {} : { observed }),
     ...(context.decisionInputs?.isEmergency && {
-      emergencyDenial: emergencyDenial(allows, denying, context, defaultDeny),
+      emergencyDenial: emergencyDenial(plan.allows, denying, context, defaultDeny),
     }),
+  };
+}
+
+/** Returns what `explain` needs to say how the rules of a plan affect each other. */
+export function matchingOf(plan: Plan, context: EvaluationContext): Matching | undefined {
+  if (plan.decision !== undefined || plan.peers === undefined) return undefined;
+  return new Matching(plan.allows, plan, context);
+}
+
+/** Adds why the rules that match could not serve. A tenant's owners read it, so it hides the ids of the platform. */
+function withObstacles(denial: Decision, matching: Matching): Decision {
+  const obstacles = matching.obstacles();
+  if (obstacles.length === 0) return denial;
+  const hidden = matching.platformHolders().map((id) => `rule ${id}:`);
+  const anonymous = (text: string): string => {
+    const start = hidden.find((one) => text.startsWith(one));
+    return start === undefined ? text : `the platform's rule:${text.slice(start.length)}`;
+  };
+  return {
+    ...denial,
+    missing: [...(denial.missing ?? []).map(anonymous), ...obstacles].slice(0, MAX_MISSING),
+    closedWindows: denial.closedWindows?.map(anonymous),
   };
 }
 

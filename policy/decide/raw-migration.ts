@@ -1,7 +1,7 @@
 /** Decides a re-encryption that gives a record its first context, which also needs permission to read the record. */
 
 import type { Allowance, Decision, DecisionInputs, KeyUseQuery } from '../decision.ts';
-import { allowances, rank } from './delegation.ts';
+import { allowances, rank, rulesOf } from './delegation.ts';
 
 const NEEDED = {
   'decrypt-raw': 'a raw ciphertext needs the operation decrypt-raw',
@@ -64,10 +64,15 @@ function jointAllowances(reads: readonly Allowance[], writes: readonly Allowance
 
 /** Returns the allowance to charge, or undefined if two different rules would both need a charge. */
 function chargedAllowance(read: Allowance, write: Allowance): Allowance | undefined {
-  if (read.rule === write.rule) return read;
+  if (includesRules(read, write)) return read;
+  if (includesRules(write, read)) return write;
   if (addsNothing(write, read)) return read;
   if (addsNothing(read, write)) return write;
   return undefined;
+}
+
+function includesRules(wide: Allowance, narrow: Allowance): boolean {
+  return new Set(rulesOf(wide)).isSupersetOf(new Set(rulesOf(narrow)));
 }
 
 /** True if charging only `charged` skips no limit, approval or emergency notification of the other half. */

@@ -70,6 +70,7 @@ export class RuleTable {
     if (rule === undefined) throw new RangeError(`there is no rule ${index}`);
     const deciding = {
       ...rule,
+      loaded: rule,
       dynamic:
         rule.dynamic === undefined ? undefined : new DynamicTermsEvaluator(rule.dynamic, rule.operations),
       decision: Object.freeze({ effect: rule.effect, rule: rule.id, policyHash: this.hash }),

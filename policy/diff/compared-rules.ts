@@ -1,6 +1,7 @@
 /** Lists the rules of two policies, and marks those whose meaning may differ between them. */
 
 import type { CompiledRule } from '../decide/compiled-rule.ts';
+import { isDryRun, Precedence } from '../decide/precedence.ts';
 import { RuleTable } from '../decide/rule-table.ts';
 import type { LoadedPolicy } from '../load/load.ts';
 import type { LoadedRule } from '../load/load-rule.ts';
@@ -17,6 +18,9 @@ export interface ComparedRule {
   readonly rule: LoadedRule;
   readonly compiled: () => CompiledRule;
   readonly side: Side;
+  readonly precedence: Precedence;
+  /** False if its policy has no tenant and no dry run, which saves the search for rules that hold it. */
+  readonly mayBeHeld: boolean;
   /** Unique among the rules of both policies, in file order. */
   readonly position: number;
   /** The rule's conditions. */
@@ -39,11 +43,14 @@ export function comparedRules(
   const { before, after } = policies;
   const redefined = redefinedNames(before, after, parts);
   const changedIds = new Set(parts.filter(({ part }) => part === 'rule').map(({ id }) => id));
+  for (const id of before.loaded.lasting ?? []) if (!after.loaded.lasting?.has(id)) changedIds.add(id);
   const hasOtherProfiles =
     canonical(before.loaded.certificateProfiles) !== canonical(after.loaded.certificateProfiles);
   let position = 0;
   return SIDES.flatMap((side) => {
     const { loaded, document } = policies[side];
+    const precedence = new Precedence(loaded);
+    const mayBeHeld = loaded.tenants.length > 0 || loaded.rules.some(isDryRun);
     const table = new RuleTable('');
     for (const rule of loaded.rules) table.add(rule);
     return loaded.rules.map((rule) => {
@@ -57,6 +64,8 @@ export function comparedRules(
         rule,
         compiled: () => table.rule(rule.index),
         side,
+        precedence,
+        mayBeHeld,
         position: position++,
         written,
         termsText: isRedefined ? `${text} redefined` : text,

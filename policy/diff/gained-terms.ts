@@ -5,6 +5,7 @@ import { contentOverlaps } from '../load/content-overlap.ts';
 import type { LoadedRule } from '../load/load-rule.ts';
 import { ANY_REGION } from '../names/region.ts';
 import type { ResolvedRule } from './compared-rules.ts';
+import { coversAsMuch, holdersOf, isShutOut, servesSooner, withoutIdleDryRuns } from './held-rules.ts';
 import { liftedDenials } from './lifted-denials.ts';
 import { admitsOtherEvidence } from './restrictive-change.ts';
 import type { SearchBudget } from './search-budget.ts';
@@ -50,8 +51,8 @@ class AllowRuleComparer {
   readonly #budget: SearchBudget;
 
   constructor(from: readonly ResolvedRule[], to: readonly ResolvedRule[], budget: SearchBudget) {
-    const old = from.filter(({ rule }) => rule.effect === 'allow');
-    const next = to.filter(({ rule }) => rule.effect === 'allow');
+    const old = withoutIdleDryRuns(from.filter(({ rule }) => rule.effect === 'allow'));
+    const next = withoutIdleDryRuns(to.filter(({ rule }) => rule.effect === 'allow'));
     this.#hasEmergencyException = from.some(({ rule }) => rule.dynamic?.exceptsEmergency);
     this.#old = old;
     this.#next = next;
@@ -66,6 +67,7 @@ class AllowRuleComparer {
     const oldById = new Map(this.#old.map((one) => [one.rule.id, one]));
     const found = new Set<string>();
     for (const rule of this.#next) {
+      if (this.#addsNothing(rule)) continue;
       const closest = oldById.get(rule.rule.id) ?? this.#old[0];
       const gains = closest === undefined ? [`rule ${rule.rule.id}`] : this.#gainsOver(closest, rule);
       if (gains.every((gain) => found.has(gain))) continue;
@@ -76,19 +78,43 @@ class AllowRuleComparer {
   }
 
   liftsApproval(): boolean {
-    const approved = this.#old.filter(needsApproval);
-    const free = this.#old.filter((one) => !needsApproval(one));
+    const approved = this.#old.filter((one) => needsApproval(one, this.#old));
+    const free = this.#old.filter((one) => !needsApproval(one, this.#old));
     return this.#next.some((rule) => {
-      if (needsApproval(rule)) return false;
+      if (needsApproval(rule, this.#next)) return false;
       this.#budget.spend(approved.length);
       if (!approved.some((old) => mayShareRequests(old.rule, rule.rule))) return false;
       return free.every((old) => this.#wider(old, rule).length > 0);
     });
   }
 
+  /** A rule that never serves alone adds nothing, unless it can stand in for another rule of its file. */
+  #addsNothing(one: ResolvedRule): boolean {
+    if (!isShutOut(one, this.#next)) return false;
+    const holders = this.#old.flatMap((old) => holdersOf(old, this.#old));
+    return !holders.some(
+      ({ rule }) => rule.id !== one.rule.id && one.precedence.compare(rule, one.rule) === 0,
+    );
+  }
+
+  /** Names the rules that held `old`, if nothing holds `rule` as tightly. */
+  #lostHolders(old: ResolvedRule, rule: ResolvedRule): string[] {
+    const holders = holdersOf(old, this.#old);
+    if (holders.length === 0) return [];
+    const heirs = [rule, ...holdersOf(rule, this.#next)];
+    const isKept = (holder: ResolvedRule): boolean =>
+      heirs.some(
+        (heir) =>
+          (heir === rule || coversAsMuch(heir.rule, holder.rule)) && this.#wider(holder, heir).length === 0,
+      );
+    return holders.filter((holder) => !isKept(holder)).map((holder) => `the terms of rule ${holder.rule.id}`);
+  }
+
   #gainsOver(old: ResolvedRule, rule: ResolvedRule): string[] {
     const wider = this.#wider(old, rule);
     if (wider.length > 0) return wider;
+    const freed = this.#lostHolders(old, rule);
+    if (freed.length > 0) return freed;
     const candidates = rule.rule.otherRegions === undefined ? this.#oldWithGuardsOrQuorum : this.#old;
     this.#budget.spend(candidates.length);
     return candidates.flatMap((shadow) => {
@@ -104,6 +130,7 @@ class AllowRuleComparer {
     this.#budget.spend(STEPS_PER_COMPARISON);
     const wider = [...widerTerms(old.terms, next.terms)];
     if (admitsOtherEvidence(old.rule, next.rule)) wider.push('evidence');
+    if (servesSooner(old, next)) wider.push('mode');
     const becomesEmergency = next.rule.dynamic?.isEmergency && !old.rule.dynamic?.isEmergency;
     if (becomesEmergency && this.#hasEmergencyException) wider.push('emergency');
     return wider;
@@ -133,8 +160,8 @@ class AllowRuleComparer {
   }
 }
 
-function needsApproval({ rule }: ResolvedRule): boolean {
-  return rule.dynamic?.quorum !== undefined;
+function needsApproval(one: ResolvedRule, rules: readonly ResolvedRule[]): boolean {
+  return [one, ...holdersOf(one, rules)].some(({ rule }) => rule.dynamic?.quorum !== undefined);
 }
 
 /** True if the broker may prefer `a` for a request that both rules allow. File order has no effect. */
@@ -151,7 +178,7 @@ function isForManifests({ dynamic }: LoadedRule): boolean {
 }
 
 function mayShareRequests(a: LoadedRule, b: LoadedRule): boolean {
-  // A dry run lifts a rule's constraints.
+  // A dry run lifts a rule's dates.
   return [a, b].some(({ dynamic }) => dynamic?.observeUntil !== undefined) || contentOverlaps(a, b);
 }
 

@@ -5,6 +5,7 @@ import type { PolicyText } from '../load/policy-text.ts';
 import { OPERATION_ALGORITHMS, type Operation } from '../operations.ts';
 import type { ComparedRule, ResolvedRule, Side } from './compared-rules.ts';
 import { gainedTerms, liftsApproval } from './gained-terms.ts';
+import { holdersOf, isShutOut } from './held-rules.ts';
 import type { SearchBudget } from './search-budget.ts';
 import { resolvedTerms } from './wider-terms.ts';
 
@@ -170,7 +171,7 @@ function guardCount({ rules }: Access): number {
 /** Returns the conditions on allowed access as text, without the ids of their rules. Empty if there are none. */
 function conditionsOf({ rules }: Access): string {
   const hasUnconditionalRule = rules.some(
-    ({ rule, termsText }) => rule.effect === 'allow' && termsText === '',
+    (one) => one.rule.effect === 'allow' && one.termsText === '' && holdersOf(one, rules).length === 0,
   );
   const matters = ({ rule, operation }: ResolvedRule): boolean => {
     if (!hasUnconditionalRule || rule.effect === 'deny') return true;
@@ -179,6 +180,7 @@ function conditionsOf({ rules }: Access): string {
   };
   return rules
     .filter(matters)
+    .filter((one) => one.termsText !== '' || !isShutOut(one, rules))
     .map(({ rule, termsText }) => `${rule.effect} ${termsText}`)
     .sort()
     .join('\n');

@@ -1,5 +1,6 @@
 /** Proves structurally that no caller gains access from a policy change. An unproven change counts as permissive. */
 
+import { isDryRun, Precedence } from '../decide/precedence.ts';
 import { rulesOverlap } from '../load/lint-rules.ts';
 import type { LoadedPolicy } from '../load/load.ts';
 import type { LoadedRule } from '../load/load-rule.ts';
@@ -17,6 +18,7 @@ import { fewer, fewerNetworks } from '../terms/direction.ts';
 import { expressionsOf } from '../terms/expressions.ts';
 import { RESTRICTING_FIELDS, STATIC_FIELDS } from '../terms/rule-terms.ts';
 import { listOf } from './diff-parts.ts';
+import { coversAsMuch } from './held-rules.ts';
 import { resolvedLimits } from './resolved-limits.ts';
 
 type LoadedRole = LoadedPolicy['roles'][number];
@@ -43,7 +45,29 @@ export function possibleGain(before: PolicyText, after: PolicyText): string | un
     (one) =>
       written.has(one.id) && !before.loaded.roles.some((old) => old.id === one.id && isRoleWithin(one, old)),
   );
-  return role === undefined ? gainByRules(before, after) : `the role \`${role.id}\` is new or may allow more`;
+  if (role !== undefined) return `the role \`${role.id}\` is new or may allow more`;
+  return gainByRules(before, after) ?? gainByFreedRules(before, after);
+}
+
+/** Removing or narrowing an allow rule frees the rules that it held, and lets a dry run beside it serve. */
+function gainByFreedRules({ loaded: before }: PolicyText, { loaded: after }: PolicyText): string | undefined {
+  const precedence = new Precedence(before);
+  const allows = before.rules.filter(({ effect }) => effect === 'allow');
+  const next = new Map(after.rules.map((rule) => [rule.id, rule]));
+  const remaining = allows.filter(({ id }) => next.has(id));
+  const dryRuns = remaining.filter(isDryRun);
+  if (before.tenants.length === 0 && !allows.some(isDryRun)) return undefined;
+  for (const was of allows) {
+    const now = next.get(was.id);
+    if (now?.effect === 'allow' && isWithin(was, now) && coversAsMuch(now, was)) continue;
+    const held = remaining.filter((rule) => precedence.holds(was, rule));
+    // A dry run records beside a rule for any algorithm.
+    const freed = [...held, ...dryRuns].find(
+      (rule) => rule !== was && rulesOverlap({ ...was, algorithms: undefined }, rule),
+    );
+    if (freed) return `the rule \`${freed.id}\` may allow requests that \`${was.id}\` decided`;
+  }
+  return undefined;
 }
 
 function gainByRules(before: PolicyText, after: PolicyText): string | undefined {

@@ -71,7 +71,6 @@ export function lintRules(rules: readonly LoadedRule[], context: LintContext): v
     if (rule.dynamic !== undefined) {
       warnOfTimes(rule, context);
       warnOfLimits(rule, context.report);
-      warnOfDryRun(rule, context);
     }
     if (rule.effect === 'deny') continue;
     const path = ['rules', rule.index, 'id'];
@@ -132,20 +131,6 @@ function warnOfQuorumBypass(
         ? `bypasses ${quorum}: it allows some of the same requests without approval`
         : `may bypass ${quorum}: it needs no approval, and this check cannot tell whether both rules allow the same request`;
     report.warn(['rules', rule.index, 'quorum'], `the rule \`${pair.b.id}\` ${finding}`);
-  }
-}
-
-/** A credential that is signed during a dry run is real, and can outlive it. */
-function warnOfDryRun({ id, index, dynamic }: LoadedRule, { now = 0, report }: LintContext): void {
-  if (dynamic?.observeUntil === undefined || dynamic.observeUntil <= now) return;
-  for (const [name, constraints] of Object.entries(dynamic.typed)) {
-    if (constraints === undefined) continue;
-    const what =
-      name === 'ssh' ? 'certificates for any principal, including root' : 'content that violates them';
-    report.warn(
-      ['rules', index, 'mode'],
-      `\`mode: observe\` lifts the \`${name}\` constraints of the rule \`${id}\`: until the dry run ends, it signs ${what}`,
-    );
   }
 }
 

@@ -201,19 +201,6 @@ describe('quorum warnings', () => {
   });
 });
 
-it('rejects a dry-run rule that overlaps a rule with a quorum', () => {
-  const trial = { ...RULE, id: 'trial', mode: 'observe', until: '2026-12-01T00:00:00Z' };
-  const both = (rule: object): Uint8Array =>
-    file({
-      approvers: PEOPLE,
-      groups: GROUPS,
-      rules: [{ ...RULE, keys: ['treasury/*'], quorum: QUORUM }, rule],
-    });
-  expect(refusals(both(trial))).toContain('would bypass the quorum of the rule `settles`');
-  expect(refusals(both({ ...trial, keys: ['other/key'] }))).toBe('');
-  expect(refusals(both({ ...trial, operations: ['mac'] }))).toBe('');
-});
-
 describe('operations whose content approvers cannot inspect', () => {
   it.each(['encrypt', 'decrypt', 'mac', 'generate-data-key'])(
     'accepts a quorum for %s only if it approves use of the rule (`covers: rule`) instead of a single request',

@@ -175,17 +175,6 @@ describe('rule validation', () => {
     },
   );
 
-  it('rejects a dry-run rule that overlaps a rule with guards', () => {
-    const trial = `{id: trial, ${JWT}, mode: observe, until: "2026-12-01T00:00:00Z"}`;
-    const both = (guards: string): string =>
-      `version: 1\nrules:\n  - {id: guarded, ${JWT}${guards}}\n  - ${trial}\n`;
-    expect(refusals(both(''))).toBe('');
-    expect(refusals(both(', guards: [{unique: request.jwt.a}]'))).toContain('p.yaml:4:');
-    expect(refusals(both(', guards: [{unique: request.jwt.a}]'))).toContain(
-      'would bypass the guards of the rule `guarded`',
-    );
-  });
-
   it('rejects an invalid `clock.maxDoubt`', () => {
     expect(refusals('version: 1\nclock: {maxDoubt: 10m}')).toContain(
       'p.yaml:2:19: `clock.maxDoubt` must be at most 5m',

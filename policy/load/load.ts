@@ -8,7 +8,6 @@ import { GOVERNANCE_RULE } from '../quorum.ts';
 import type { CalendarDates } from '../rule/calendar-dates.ts';
 import { loadPatterns } from '../rule/load-patterns.ts';
 import { type Pattern, parseSpiffeIdPattern } from '../rule/pattern.ts';
-import { PatternIndex } from '../rule/pattern-index.ts';
 import { MAX_CLOCK_UNCERTAINTY_MS } from '../rule/windows.ts';
 import type { PolicyDocument } from '../schema/schema.ts';
 import { roleMethodMatches } from '../schema/vocabulary.ts';
@@ -31,7 +30,7 @@ import { warnOfUnguardedMethods } from './lifecycle-guards.ts';
 import { loadLimitUsers } from './limit-users.ts';
 import { warnOfAlternatives } from './lint-alternatives.ts';
 import { warnOfOpenDataKeys } from './lint-data-keys.ts';
-import { type KnownNames, lintRules, rulesOverlap } from './lint-rules.ts';
+import { type KnownNames, lintRules } from './lint-rules.ts';
 import { type LoadedKeyTerms, loadKeyTerms } from './load-keys.ts';
 import { loadProfile } from './load-profile.ts';
 import { ApproverDirectory, type LoadedLifecycleRule, loadLifecycle } from './load-quorum.ts';
@@ -80,6 +79,8 @@ export interface LoadedPolicy {
   readonly lifecycle: readonly LoadedLifecycleRule[];
   readonly keys: readonly LoadedKeyTerms[];
   readonly tenants: readonly Tenant[];
+  /** The tenants' rules whose overlaps with the platform's still last. Undefined if only the text is known. */
+  readonly lasting?: ReadonlySet<string> | undefined;
   /** Maps rule ids to `owner`, for the rules that set it. */
   readonly ruleOwners: ReadonlyMap<string, string>;
   /** Maps rule ids to `description`, for the rules that approvers see. */
@@ -198,7 +199,6 @@ export function loadWithFindings(composed: ComposedPolicy, options: PolicyOption
     checkSeparation(roles, rules, report);
     if (options.peoplePrefix !== undefined) checkPeople(document, options.peoplePrefix, report);
     checkAlternatives(document.rules, rules, tenantOf, report);
-    checkDryRunOverlap(rules, report);
     checkGuessLimits(keys, rules, report);
     checkRunClaims(rules, approvers, options.evidenceSources, report);
   }
@@ -333,26 +333,4 @@ function checkIds({ roles, rules, lifecycle, keys }: PolicyDocument, report: Rep
   for (const [i, rule] of rules.entries()) note(rule.id, ['rules', i, 'id'], `rules[${i}]`);
   for (const [i, rule] of lifecycle.entries()) note(rule.id, ['lifecycle', i, 'id'], `lifecycle[${i}]`);
   for (const [i, terms] of keys.entries()) note(terms.id, ['keys', i, 'id'], `keys[${i}]`);
-}
-
-/** Rejects a dry-run rule that overlaps a rule with a quorum or guards. It denies nothing, so it would bypass them. */
-function checkDryRunOverlap(rules: readonly LoadedRule[], report: Report): void {
-  const strict = new PatternIndex();
-  for (const { index, keys, dynamic } of rules) {
-    if (dynamic === undefined || (dynamic.quorum === undefined && dynamic.guards.length === 0)) continue;
-    for (const key of keys) strict.add(key, index);
-  }
-  for (const dryRun of rules) {
-    if (dryRun.dynamic?.observeUntil === undefined) continue;
-    // Dry-run rules have no wildcards, so each pattern is a key name.
-    const near = dryRun.keys.flatMap((key) => [...strict.find(key.segments)]);
-    const rule = near.map((index) => rules[index]).find((other) => other && rulesOverlap(dryRun, other));
-    if (rule !== undefined) {
-      const bypassed = rule.dynamic?.quorum === undefined ? 'guards' : 'quorum';
-      report.refuse(
-        ['rules', dryRun.index, 'mode'],
-        `\`mode: observe\` would bypass the ${bypassed} of the rule \`${rule.id}\`, which matches the same requests`,
-      );
-    }
-  }
 }

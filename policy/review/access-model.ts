@@ -160,7 +160,7 @@ export class AccessModel {
   }
 
   #freezesOnTerms(caller: string, { id, dynamic }: LoadedRule): string[] {
-    // A dry run enforces no term.
+    // A dry run enforces none of these terms.
     if (dynamic === undefined || (dynamic.observeUntil ?? 0) > this.now) return [];
     const { identity, quorum } = dynamic;
     const isSubjectFrozen = ({ text }: Pattern): boolean =>

@@ -7,6 +7,7 @@ import type { LoadedRule } from '../load/load-rule.ts';
 import type { Operation } from '../operations.ts';
 import { describeQuorum } from '../rule/describe-quorum.ts';
 import { isOpenAtInstant } from '../rule/windows.ts';
+import { enforcedInDryRun } from '../terms/dry-run.ts';
 import { deniesByRequest, describeTerms } from '../terms/rule-terms.ts';
 import type { Permission } from './permissions.ts';
 
@@ -32,15 +33,16 @@ interface Reach {
 
 const MINUTE_MS = 60_000;
 
-export function maxUseOfPermission({ key, operation, rule, denies }: Permission, period: Period): Reach {
-  const open = openIntervals(rule, denies, period);
+export function maxUseOfPermission(permission: Permission, period: Period): Reach {
+  const { key, operation, rule, denies, onlyRecords, holders } = permission;
+  const open = openIntervals(permission, period);
   const spanMs = (open.at(-1)?.to ?? 0) - (open[0]?.from ?? 0);
   const maxUsage = (limit: Limit): number =>
     limit.calendar === undefined
       ? maxUsageWithin(limit, spanMs)
       : limit.max * countPeriods(limit.calendar, open);
-  const isObserved = (rule.dynamic?.observeUntil ?? 0) > period.from;
-  const enforced = isObserved ? undefined : rule.dynamic;
+  const isObserved = !onlyRecords && (rule.dynamic?.observeUntil ?? 0) > period.from;
+  const enforced = isObserved && rule.dynamic ? enforcedInDryRun(rule.dynamic) : rule.dynamic;
   const most = (unit: Limit['unit']): number | undefined => {
     // Ignore limits by subject: the attacker gets a separate counter for each stolen subject JWT.
     const limits = (enforced?.limits ?? []).filter((limit) => limit.unit === unit && limit.by !== 'subject');
@@ -57,14 +59,15 @@ export function maxUseOfPermission({ key, operation, rule, denies }: Permission,
     maxBytes: most('bytes'),
     quorum: enforced?.quorum === undefined ? '' : describeQuorum(enforced.quorum),
     terms: [
-      ...(isObserved ? ['the rule is a dry run and denies nothing'] : []),
+      ...(isObserved ? ['the rule is a dry run and enforces only its constraints on content'] : []),
       ...(enforced === undefined ? [] : describeTerms(enforced, { operation, maxUsage })),
+      ...holders.map(({ id }) => `the terms of ${id}, where that rule covers the request`),
       ...[...conditional].map(({ id }) => `unless ${id} denies it`),
     ],
   };
 }
 
-function openIntervals({ dynamic }: LoadedRule, denies: Permission['denies'], period: Period): Period[] {
+function openIntervals({ rule: { dynamic }, denies, onlyRecords }: Permission, period: Period): Period[] {
   const parts = [dynamic, ...denies.flat().map((deny) => deny.dynamic)].filter((part) => part !== undefined);
   const edges = parts.flatMap(({ schedule, observeUntil }) => [
     schedule.notBefore ?? 0,
@@ -78,7 +81,8 @@ function openIntervals({ dynamic }: LoadedRule, denies: Permission['denies'], pe
     (a, b) => a - b,
   );
   const allows = (at: number): boolean =>
-    dynamic === undefined || at < (dynamic.observeUntil ?? 0) || isOpenAtInstant(dynamic.schedule, at);
+    dynamic === undefined ||
+    (at < (dynamic.observeUntil ?? 0) ? !onlyRecords : isOpenAtInstant(dynamic.schedule, at));
   const certain = denies.map((rules) => rules.filter((deny) => !deniesByRequest(deny.dynamic)));
   const closes = ({ dynamic: deny }: LoadedRule, at: number): boolean =>
     deny === undefined || isOpenAtInstant(deny.schedule, at);

@@ -18,6 +18,7 @@ export interface KeyUser extends Identity {
 }
 
 const CLOSED = 'closed at this time';
+const ONLY_RECORDS = 'a dry run beside an enforced rule only records';
 
 export function usersOfKey(model: AccessModel, key: string): KeyUser[] {
   const current = model.rulesFor(key).filter((rule) => !model.hasExpired(rule));
@@ -77,7 +78,9 @@ function useOf(model: AccessModel, pattern: Pattern, permission: Permission, den
     ...terms,
     ...possible.map(({ id }) => `unless ${id} denies it`),
   ]);
-  const stoppedBy = openMs === 0 ? [...freezes, CLOSED] : freezes;
+  const isRecording = permission.onlyRecords && (rule.dynamic?.observeUntil ?? 0) > model.now;
+  const closed = isRecording ? ONLY_RECORDS : CLOSED;
+  const stoppedBy = openMs === 0 ? [...freezes, closed] : freezes;
   return { operation, terms: { quorum, conditions: [...conditions], stoppedBy } };
 }
 

@@ -1,6 +1,7 @@
 /** Expands a policy over the existing keys into individual permissions, each with the rule that grants it. */
 
 import { compileLoadedPolicy, evadesGuessLimit } from '../decide/compile.ts';
+import { isDryRun, Precedence } from '../decide/precedence.ts';
 import type { PolicySet } from '../decision.ts';
 import type { LoadedPolicy } from '../load/load.ts';
 import type { LoadedRule } from '../load/load-rule.ts';
@@ -24,6 +25,10 @@ export interface Permission {
   readonly rule: LoadedRule;
   /** For each allowed algorithm, the conditional deny rules that may match. */
   readonly denies: readonly (readonly LoadedRule[])[];
+  /** True for a dry run beside an enforced rule, which serves nothing before it ends. */
+  readonly onlyRecords: boolean;
+  /** The rules whose terms also apply to the requests that they cover. */
+  readonly holders: readonly LoadedRule[];
 }
 
 const RANDOM: KeyAbility = { key: '', operation: 'random', algorithms: [''], rawSigning: false };
@@ -36,6 +41,8 @@ export class Permissions {
   readonly #abilities: readonly KeyAbility[];
   readonly #byKey: ReadonlyMap<string, readonly KeyAbility[]>;
   readonly #rules: ReadonlyMap<string, LoadedRule>;
+  /** Undefined if no rule can affect another. */
+  readonly #precedence: Precedence | undefined;
   readonly #named = new Map<LoadedRule, readonly KeyAbility[]>();
 
   /** @throws PolicyError */
@@ -43,6 +50,8 @@ export class Permissions {
     this.loaded = loaded;
     this.policy = compileLoadedPolicy(loaded, '');
     this.#rules = new Map(loaded.rules.map((rule) => [rule.id, rule]));
+    const hasPeers = loaded.tenants.length > 0 || loaded.rules.some(isDryRun);
+    this.#precedence = hasPeers ? new Precedence(loaded) : undefined;
     this.#abilities = abilities.filter(
       ({ key, operation, rawSigning }) =>
         operation !== 'sign' || rawSigning || this.policy.takesRawSigning(key),
@@ -72,8 +81,29 @@ export class Permissions {
         .map((ids) => ids.map((other) => this.#rules.get(other)!).filter(({ effect }) => effect === 'deny'))
         .map((rules) => rules.filter((deny) => !overrides(rule, deny)))
         .filter((rules) => rules.every(({ dynamic }) => dynamic !== undefined));
-      if (denies.length > 0) yield { key, operation, rule, denies };
+      if (denies.length > 0)
+        yield { key, operation, rule, denies, ...this.#restraints(spiffeId, key, operation, rule) };
     }
+  }
+
+  #restraints(
+    spiffeId: string,
+    key: string,
+    operation: Operation,
+    rule: LoadedRule,
+  ): Pick<Permission, 'onlyRecords' | 'holders'> {
+    const precedence = this.#precedence;
+    if (precedence === undefined) return { onlyRecords: false, holders: [] };
+    const ids = this.policy.allowRuleIds(spiffeId, key, operation);
+    const peers = ids.flatMap((id) => this.#rules.get(id) ?? []).filter((peer) => !isDryRun(peer));
+    // Without the broker's word on which overlaps last, the upper bound is that all do.
+    const isKnown = (peer: LoadedRule): boolean =>
+      this.loaded.lasting !== undefined || precedence.isOfTenant(peer) === precedence.isOfTenant(rule);
+    const holders = peers.filter((peer) => precedence.holds(peer, rule) && isKnown(peer));
+    return {
+      onlyRecords: isDryRun(rule) && peers.length > 0,
+      holders: operation === 'verify' ? [] : holders,
+    };
   }
 
   abilitiesOf(key: string): readonly KeyAbility[] {

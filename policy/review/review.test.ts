@@ -93,6 +93,16 @@ describe('the maximum key use available to a compromised workload', () => {
     ]);
   });
 
+  it('gains nothing from a dry run beside an enforced rule, and is then held to its terms', () => {
+    const limits = [{ max: 1, per: '1d', by: 'key' }];
+    const [, trial] = reaches({ limits }, { mode: 'observe', until: '2036-01-01T00:00:00Z' });
+    expect(trial).toMatchObject({
+      openMs: 0,
+      maxCalls: 0,
+      terms: [expect.stringContaining('the terms of r0')],
+    });
+  });
+
   it('the reported maximum is never below the number of requests allowed to a simulated attacker who exhausts every limit', async () => {
     const limit = fc.record({
       max: fc.integer({ min: 5, max: 120 }),

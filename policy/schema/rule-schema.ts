@@ -394,7 +394,7 @@ export const rule = z.strictObject({
     .enum(['enforce', 'observe'])
     .default('enforce')
     .describe(
-      '`observe` makes the rule a dry run: failed terms are audited but do not deny the request. Requires `until` and forbids wildcards.',
+      '`observe` makes the rule a dry run: its failed terms are audited. Beside an enforced rule it allows nothing, and alone it enforces only constraints on content. Requires `until` and forbids wildcards.',
     ),
   until: instant
     .optional()

@@ -4,25 +4,46 @@ import type { RuleDocument } from '../schema/schema.ts';
 import type { Report } from '../source/report.ts';
 import type { YamlPath } from '../source/source.ts';
 import { loadInstant } from './load-schedule.ts';
-import type { RuleContext, RulePatterns, Term } from './term.ts';
+import type { DynamicParts, RuleContext, RulePatterns, Term } from './term.ts';
 
-/** The longest dry run. A dry-run rule denies nothing, so it must be temporary. */
+/** The longest dry run. A dry-run rule lifts most of its terms, so it must be temporary. */
 export const MAX_DRY_RUN_MS: number = 14 * 86_400_000;
 
 export const DRY_RUN: Term<'mode' | 'until', 'observeUntil'> = {
   load: (rule, path, context, patterns) => ({ observeUntil: loadDryRunEnd(rule, path, patterns, context) }),
   references: () => [],
   stage: 'time',
-  // A dry run requires nothing. While it lasts, `evaluatePlan` records the other terms' gaps instead of enforcing them.
+  // A dry run requires nothing. While it lasts, `Matching` records the other terms' gaps, and enforces `enforcedInDryRun`.
   allow: () => undefined,
   deny: 'refused',
-  // A dry run cannot have a quorum, and `evaluatePlan` rechecks its end.
+  // A dry run cannot have a quorum, and `Matching` rechecks its end.
   readsClock: () => false,
   authority: ({ observeUntil }) => ({ observeUntil: observeUntil ?? null }),
   describe: () => [],
 };
 
-/** Returns the end of a rule's dry run. Because a dry run denies nothing, it must be short and use no wildcards. */
+/** Matches any use of `request`, except of the fields that say nothing about the content. */
+const READS_CONTENT = /\brequest\b(?!\.(?:bytes|operation|algorithm|version)\b)/;
+
+/** Returns the terms that a dry run never lifts: what it signs is real, and outlives it. */
+export function enforcedInDryRun(parts: DynamicParts): DynamicParts {
+  const { when, identity } = parts;
+  const statements = identity?.statements;
+  // The claims of a statement describe the content.
+  const isOnContent = when !== undefined && (statements !== undefined || READS_CONTENT.test(when));
+  return {
+    ...parts,
+    schedule: { windows: [], notBefore: undefined, notAfter: undefined },
+    when: isOnContent ? when : undefined,
+    evidence: [],
+    identity: statements && { evidence: undefined, needsProof: false, subjects: undefined, statements },
+    context: undefined,
+    networks: undefined,
+    limits: [],
+  };
+}
+
+/** Returns the end of a rule's dry run. Because a dry run lifts terms, it must be short and use no wildcards. */
 function loadDryRunEnd(
   rule: RuleDocument,
   path: YamlPath,
@@ -58,7 +79,7 @@ function checkDryRunScope(rule: RuleDocument, path: YamlPath, patterns: RulePatt
     if (wild >= 0) {
       report.refuse(
         [...path, name, wild],
-        `\`mode: observe\` does not allow wildcards in \`${name}\`, because a dry-run rule denies nothing`,
+        `\`mode: observe\` does not allow wildcards in \`${name}\`, because a dry-run rule enforces few of its terms`,
       );
     }
   }

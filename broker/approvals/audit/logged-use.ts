@@ -11,6 +11,7 @@ import { contextOf } from '../../../policy/names/request-context.ts';
 import type { ApprovalPolicy, ApproverKey, Quorum } from '../../../policy/quorum.ts';
 import { decodeInputs, recordedEncryption } from '../../../policy/replay/replay-inputs.ts';
 import { stillNeeded } from '../../../policy/rule/describe-quorum.ts';
+import { jointQuorum } from '../../../policy/rule/joint-quorum.ts';
 import { seatCount } from '../../../policy/rule/seats.ts';
 import { canonicalize } from '../../audit/entry/canonical.ts';
 import type { DigestedContent } from '../../audit/entry/entry.ts';
@@ -526,7 +527,7 @@ function tally(
   if (cited.policy !== policy.policy.hash) problems.push('its votes were counted under a different policy');
   if (use.entry['kind'] === 'key-use' && use.entry['policy'] !== cited.policy)
     problems.push('its votes were counted under a different policy from the one that decided the request');
-  const quorum = policy.quorumOf(act.rule);
+  const quorum = quorumOfUse(act.rule, use.entry, policy);
   if (quorum === undefined) {
     problems.push(`rule \`${act.rule}\` required no approval in the policy at the time`);
     return;
@@ -551,6 +552,18 @@ function tally(
     const { approvals, needed, openBranches } = tallySeats(counting, quorum, policy.policy);
     problems.push(`${approvals} of ${needed} approvals received${stillNeeded(openBranches)}`);
   }
+}
+
+/** The approval must also meet the quorum of a rule that the use was joined with. */
+function quorumOfUse(
+  rule: string,
+  entry: LoggedValue,
+  policy: NonNullable<UseEvidence['policy']>,
+): Quorum | undefined {
+  const own = policy.quorumOf(rule);
+  const joined = [asObject(entry['inputs'])['joined'] ?? []].flat().filter((id) => id !== rule);
+  const [other] = joined.flatMap((id) => policy.quorumOf(String(id)) ?? []);
+  return own && other ? jointQuorum(own, other) : own;
 }
 
 function requiredApprovals(

@@ -152,10 +152,12 @@ export function evidenceOf({ attested }: EntryDraft): readonly Evidence[] | unde
   return [...attested.evidence, delegated].concat(origin).filter(Boolean);
 }
 
-/** A delegated use matches two rules: the actor's and the subject's. */
+/** A delegated use matches two rules: the actor's and the subject's. Either may be joined by further rules. */
 function rulesOf({ rule, inputs }: EntryDraft): unknown {
   const rules = inputs?.['rules'] as { readonly actor?: unknown; readonly subject?: unknown } | undefined;
-  return rules ? [rule, rules.actor, rules.subject] : rule;
+  const own = rules ? [rule, rules.actor, rules.subject] : rule;
+  const joined = inputs?.['joined'];
+  return Array.isArray(joined) ? [own, joined].flat() : own;
 }
 
 function tokensOf({ attempts, kind, subject, detail }: EntryDraft): unknown {

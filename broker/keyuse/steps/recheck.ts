@@ -1,5 +1,6 @@
 /** Repeats the checks of a permitted use after a wait. This keeps invariant 3 of `use-key.ts`. */
 
+import { rulesOf as rulesOfAllowance } from '../../../policy/decide/delegation.ts';
 import type { Decision } from '../../../policy/decision.ts';
 import { MIN_FRESHNESS_MS } from '../../../policy/load/load-schedule.ts';
 import { auditFailure } from '../../audit/entry/audit-failure.ts';
@@ -146,5 +147,5 @@ function decideAgain(parts: StepParts, permitted: Permitted): Failure | Decision
 function rulesOf({ decision }: Permitted, { allowance }: UseReservation): string[] {
   const allowances = allowance === undefined ? decision.alternatives : [allowance];
   if (allowances === undefined) return [decision.rule];
-  return allowances.flatMap(({ rule, rules }) => (rules ? [rules.actor, rules.subject] : rule));
+  return allowances.flatMap(rulesOfAllowance);
 }

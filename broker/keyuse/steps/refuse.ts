@@ -5,7 +5,7 @@ import type { EntryDraft } from '../../audit/entry/entry.ts';
 import { withWrongNetwork } from '../../audit/entry/wrong-network.ts';
 import { Failure } from '../../common/errors/failure.ts';
 import type { Refused, Use } from '../use.ts';
-import { baseUseEntry, decisionInputFields, refusalDetail } from '../use-entry.ts';
+import { baseUseEntry, decisionInputFields, observedFields, refusalDetail } from '../use-entry.ts';
 import { isDeniedOnlyByAddress } from './decide.ts';
 import type { StepParts } from './parts.ts';
 
@@ -19,7 +19,7 @@ export function refuse(parts: StepParts, refused: Refused): Promise<Failure> {
     performed: 'no',
     rule: decision?.rule ?? '',
     policy: decision?.policyHash ?? parts.policy().hash,
-    inputs: { ...decisionInputFields(use, true), ...notes },
+    inputs: { ...decisionInputFields(use, true), ...observedFields(decision?.observed), ...notes },
     detail: decision?.effect === 'allow' ? refusalDetail(operatorDetail || failure.message) : undefined,
   });
 }

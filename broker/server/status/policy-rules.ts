@@ -48,7 +48,7 @@ export function observingAlarms({ observing }: Pick<PolicySet, 'observing'>, now
     const about = [rule];
     const end = new Date(until).toISOString();
     if (now < until) {
-      const summary = `the rule ${rule} only observes, until ${end}: it refuses nothing`;
+      const summary = `the rule ${rule} only observes, until ${end}: it enforces only its constraints on content`;
       return alarm('rule-observing', { about, summary, remedy: [{ untilMs: until }] });
     }
     const summary = `the rule ${rule} was to observe until ${end} and is now enforced`;

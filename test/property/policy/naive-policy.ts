@@ -198,13 +198,54 @@ export function naiveExplanation(
     .map((rule) => rule.id)
     .toSorted();
   if (denier !== undefined) return { ...deny, rule: denier };
-  const observed = about.filter((rule) => naiveObserves(rule, decisionInputs)).map((rule) => rule.id);
-  const allowing = about
-    .filter(
-      (rule) => rule.effect !== 'deny' && (naiveAllows(rule, decisionInputs) || observed.includes(rule.id)),
-    )
-    .toSorted((a, b) => naiveCost(a) - naiveCost(b) || (a.id < b.id ? -1 : 1))
-    .map((rule) => rule.id);
+  const allows = about.filter((rule) => rule.effect !== 'deny');
+  const isFirm = (rule: NaiveRule) =>
+    rule.mode !== 'observe' || (decisionInputs?.now ?? 0) >= Date.parse(rule.until ?? '');
+  const recording = allows.some(isFirm) ? allows.filter((rule) => !isFirm(rule)) : [];
+  const serving = allows.filter((rule) => !recording.includes(rule));
+  const lifted = serving.filter((rule) => naiveObserves(rule, decisionInputs));
+  const observed = [...recording, ...lifted].map((rule) => rule.id);
+  const matching = serving
+    .filter((rule) => naiveAllows(lifted.includes(rule) ? onContent(rule) : rule, decisionInputs))
+    .toSorted((a, b) => naiveCost(a) - naiveCost(b) || (a.id < b.id ? -1 : 1));
+  const covering = serving.filter((rule) => !lifted.includes(rule) && naiveCovers(rule, question));
+  const isCounted = (way: readonly NaiveRule[]) => way.some((rule) => rule.limits && !lifted.includes(rule));
+  const holdsAnother =
+    covering.length > 0 && allows.length > 1 && allows.some(({ mode }) => mode === 'observe');
+  const ways = holdsAnother
+    ? naiveWays(serving, matching, covering).toSorted((a, b) => Number(isCounted(a)) - Number(isCounted(b)))
+    : matching.map((rule) => [rule]);
+  const allowing = ways.map(([rule]) => rule?.id ?? '');
   const [first] = allowing;
-  return first === undefined ? deny : { effect: 'allow', rule: first, allowing, observed };
+  if (first === undefined) return { ...deny, observed };
+  return { effect: 'allow', rule: first, allowing, observed };
+}
+
+/** Keeps the terms that a dry run enforces. */
+function onContent({ id, workloads, operations, when }: NaiveRule): NaiveRule {
+  return { id, workloads, operations, ...(when?.includes('request.content') && { when }) };
+}
+
+function naiveCovers({ windows, ...rule }: NaiveRule, { operation, decisionInputs }: KeyUseQuery): boolean {
+  return (
+    operation !== 'verify' && (windows ?? rule.limits) !== undefined && naiveDenies(rule, decisionInputs)
+  );
+}
+
+/** Lists the sets of rules that serve together. Enforced rules come first, and then each dry run. */
+function naiveWays(
+  all: readonly NaiveRule[],
+  matching: readonly NaiveRule[],
+  covering: readonly NaiveRule[],
+): NaiveRule[][] {
+  const dryRuns = all.filter(({ mode }) => mode === 'observe').toSorted((a, b) => (a.id < b.id ? -1 : 1));
+  let ways = matching.filter((rule) => !dryRuns.includes(rule)).map((rule) => [rule]);
+  let isCovered = covering.some((rule) => !dryRuns.includes(rule));
+  for (const rule of dryRuns) {
+    const joins = isCovered && matching.includes(rule);
+    if (covering.includes(rule)) ways = joins ? ways.map((way) => [...way, rule]) : [];
+    if (!isCovered && matching.includes(rule)) ways.push([rule]);
+    isCovered ||= covering.includes(rule);
+  }
+  return ways;
 }

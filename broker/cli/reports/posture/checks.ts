@@ -165,7 +165,8 @@ export const CHECKS: Readonly<Record<string, Check>> = {
   ),
   'dry-run': eachRule(
     ({ dynamic }, { now }) =>
-      (dynamic?.observeUntil ?? 0) > now && 'it has `mode: observe`, and denies nothing',
+      (dynamic?.observeUntil ?? 0) > now &&
+      'it has `mode: observe`, and enforces only its constraints on content',
   ),
   'unused-rule': eachRule(({ id, operations, dynamic }, { history }) => {
     // The log does not name the rule of a successful `verify`.

@@ -65,7 +65,7 @@ export const POLICY_ALARMS = {
   'rule-observing': {
     severity: 'info',
     about: 'rules',
-    cause: 'A rule is in its dry run, and refuses nothing.',
+    cause: 'A rule is in its dry run, and enforces only its constraints on content.',
     ends: 'The dry run ends at the time that the rule sets.',
   },
   'rule-observation-ended': {
