@@ -237,6 +237,9 @@ export interface MethodDecision extends Decision {
 export const RAW_SIGNING_DENIED =
   'a typed signing rule names this key, so it refuses raw signing unless it was created with --raw-signing';
 
+export const RAW_SIGNING_ENDED =
+  'this key has made a typed signature, so it never signs raw bytes: use another key for `sign`';
+
 /** Settings for publishing public keys to verifiers that are not Lastmile clients. */
 export interface Publication {
   /** The URL path under which the keys are served. */
@@ -345,6 +348,8 @@ export interface PolicySet extends ApprovalPolicy {
   ownRoles(spiffeId: string): string[];
   /** False if a typed signing allow rule names the key, because raw signing could bypass that rule's constraints. */
   takesRawSigning(key: string): boolean;
+  /** True if an allow rule with `sign` names the key, for any workload. */
+  hasSignRule(key: string): boolean;
   /** True if an allow rule with `claim-key` names the key. It reads every rule, so no request calls it. */
   isClaimable(key: string): boolean;
   /** `now` if an applicable allow rule, including the `subject`'s, sets `jwt.notBefore: now` and none sets `none`. */

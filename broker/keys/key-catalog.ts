@@ -52,7 +52,7 @@ export interface KeyVersion extends StateTime {
   readonly provenance: string;
   readonly verify: Verification;
   readonly decryptOnly: boolean;
-  /** Allows signing raw messages and digests even if a typed signing rule names the key. */
+  /** Allows signing raw messages and digests even if the key is used for typed signing. */
   readonly rawSigning: boolean;
   /** Usages beyond `purpose` that were accepted by an as-is import. The object may lose them, but not gain others. */
   readonly extraUsages?: readonly string[];

@@ -388,6 +388,11 @@ class CompiledPolicy implements PolicySet {
     return takes;
   }
 
+  hasSignRule(key: string): boolean {
+    const rules = [...this.#byKey.find(key.split('/'))].map((index) => this.#table.rule(index));
+    return rules.some(({ effect, operations }) => effect === 'allow' && operations.includes('sign'));
+  }
+
   jwtNotBefore(spiffeId: string, key: string, subject?: string): JwtNotBefore {
     const ids = subject === undefined ? [spiffeId] : [spiffeId, subject];
     const asked = ids.flatMap((id) => {

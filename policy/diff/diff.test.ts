@@ -101,7 +101,7 @@ describe('diffLines', () => {
     expect(lines(file([SIGNS, mints]), file([SIGNS]))).toEqual([
       'rule mints removed',
       'spiffe://example.org/mint loses sign-jwt with payments/* (ES256): no rule allows it',
-      'spiffe://example.org/ns/payments/sa/* gains sign with payments/jwt (ES256), by signs: raw signing is no longer refused, because no typed signing rule remains',
+      'spiffe://example.org/ns/payments/sa/* gains sign with payments/jwt (ES256), by signs: raw signing is no longer refused, because no typed signing rule remains, unless the key has made a typed signature',
     ]);
   });
 

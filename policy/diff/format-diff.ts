@@ -9,7 +9,8 @@ import { quorumLines } from './quorum-lines.ts';
 
 export const INCOMPLETE =
   'incomplete: the policies are too intricate to compare in full, so assume gains that are not listed here';
-export const RAW_SIGNING_OPENS = ': raw signing is no longer refused, because no typed signing rule remains';
+export const RAW_SIGNING_OPENS =
+  ': raw signing is no longer refused, because no typed signing rule remains, unless the key has made a typed signature';
 const MAX_SHORT_LINES = 50;
 /** The diff searches these parts for gains, but not for losses. */
 const PEOPLE_PARTS: ReadonlySet<string> = new Set(['role', 'tenant', 'group', 'approver']);

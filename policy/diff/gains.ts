@@ -15,12 +15,10 @@ export type GainsByReader = Readonly<Record<'operator' | 'tenant', PolicyGains>>
 export const NO_GAINS: PolicyGains = { lines: [], isIncomplete: false };
 export const UNKNOWN_GAINS: PolicyGains = { lines: [], isIncomplete: true };
 
-/** @param rawSigningKeys keys known to allow raw signing, which the policy cannot show */
-export function gainsOf(diff: PolicyDiff, rawSigningKeys: readonly string[] = []): PolicyGains {
+/** @param settledKeys keys whose raw signing no typed rule changes: they were created for it, or have made a typed signature */
+export function gainsOf(diff: PolicyDiff, settledKeys: readonly string[] = []): PolicyGains {
   const others = (diff.otherGains ?? []).map(otherGainLine);
-  const access = accessGains(diff).filter(
-    (one) => !one.opensRawSigning || !rawSigningKeys.includes(one.keys),
-  );
+  const access = accessGains(diff).filter((one) => !one.opensRawSigning || !settledKeys.includes(one.keys));
   return { lines: [...others, ...mergedLines(access)], isIncomplete: diff.isCut };
 }
 

@@ -28,7 +28,7 @@ export interface OperationChange {
   readonly widenedBy?: readonly string[];
   /** Set with `widenedBy` if requests that needed approval may now run without it. */
   readonly isWithoutApproval?: true;
-  /** Set if the gain arises only because the key loses its last typed signing rule. An exempt key gains nothing. */
+  /** Set if the gain arises only because the key loses its last typed signing rule. Nobody gains a key that is exempt, or has made a typed signature. */
   readonly opensRawSigning?: true;
 }
 

@@ -230,7 +230,7 @@ export function isTyped({ operations }: LoadedRule): boolean {
 }
 
 /** Returns the key patterns of typed signing rules in `before` that no such rule in `after` covers. */
-export function freedKeys(before: readonly LoadedRule[], after: readonly LoadedRule[]): Pattern[] {
+function freedKeys(before: readonly LoadedRule[], after: readonly LoadedRule[]): Pattern[] {
   const remaining = typedKeys(after);
   const wildcards = [...remaining.values()].filter(({ exact }) => !exact);
   return [...typedKeys(before).values()].filter(

@@ -144,7 +144,7 @@ function warnOfRawSigning(rules: readonly LoadedRule[], findTyped: RuleSearch, r
     const who = by === rule ? 'it also allows' : `the rule \`${by.id}\` allows`;
     report.warn(
       ['rules', rule.index, 'operations'],
-      `the rule \`${rule.id}\` cannot allow \`sign\`: ${who} typed signing with these keys, so they refuse raw signing`,
+      `the rule \`${rule.id}\` cannot allow \`sign\`: ${who} typed signing with these keys, so they refuse raw signing unless they were created for it`,
     );
   }
 }

@@ -1,10 +1,10 @@
-/** Recognises the deny rules that keep raw signing off after a key's last typed signing rule is removed. */
+/** Recognises the deny rules that only keep raw signing off. */
 
 import { type Pattern, patternCovers } from '../rule/pattern.ts';
 import type { LoadedRule } from './load-rule.ts';
 
-/** Starts the id of each such rule that a command generates. */
-export const TYPED_ONLY_PREFIX = 'typed-only.';
+/** Starts the id of each such rule that `workload remove` generated up to 0.9.0. Stored policies have them. */
+const TYPED_ONLY_PREFIX = 'typed-only.';
 
 export function isTypedOnlyRule(rule: LoadedRule): boolean {
   return rule.id.startsWith(TYPED_ONLY_PREFIX) && alwaysDeniesSign(rule);

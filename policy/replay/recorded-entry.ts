@@ -1,7 +1,7 @@
 /** Reconstructs requests and their decisions from audit entries, for replay. */
 
 import { isRecord } from '../../broker/common/unknown.ts';
-import type { DecisionInputs, KeyUseQuery } from '../decision.ts';
+import { type DecisionInputs, type KeyUseQuery, RAW_SIGNING_ENDED } from '../decision.ts';
 import type { IdentityFacts } from '../names/identity-facts.ts';
 import { hostOfPeer } from '../names/peer-address.ts';
 import { contextOf } from '../names/request-context.ts';
@@ -31,6 +31,8 @@ export interface RecordedRequest {
   readonly isKeyAbsent: boolean;
   /** True if the key was created with `--raw-signing`. */
   readonly isRawKey: boolean;
+  /** True if the entry shows that the key has made a typed signature. */
+  readonly isTypedKey: boolean;
 }
 
 type RecordedEntry =
@@ -102,8 +104,14 @@ export function readRecordedEntry(entry: unknown): RecordedEntry {
         (operation === 'verify' || (operation === 'decrypt' && isRecord(entry.input))),
       isKeyAbsent: isRecord(entry.inputs) && entry.inputs.absent === true,
       isRawKey: isRecord(entry.inputs) && entry.inputs.raw === true,
+      isTypedKey: showsTypedKey(entry),
     },
   };
+}
+
+function showsTypedKey({ operation, performed, detail }: { readonly [name: string]: unknown }): boolean {
+  if (isRecord(detail) && detail.why === RAW_SIGNING_ENDED) return true;
+  return TYPED.has(String(operation)) && performed === 'yes';
 }
 
 /** Returns `request.digest`. The broker omits it from `inputs` if it equals the entry's `input.sha256`. */
@@ -130,13 +138,18 @@ function readSettings({ key, detail }: { readonly [name: string]: unknown }): Re
   return { kind: 'key', key, isRawKey: settings.rawSigning };
 }
 
-/** Tracks the keys that allow raw signing, as far as the audit log shows. */
+/** Tracks the keys that allow raw signing, and those that have made a typed signature, as far as the audit log shows. */
 export class RawKeys {
   readonly #keys = new Set<string>();
+  readonly #typed = new Set<string>();
 
   /** Call with every entry, in log order. */
   learn(recorded: RecordedEntry): void {
-    if (recorded.kind === 'request' && recorded.request.isRawKey) this.#keys.add(recorded.request.query.key);
+    if (recorded.kind === 'request') {
+      const { isRawKey, isTypedKey, query } = recorded.request;
+      if (isRawKey) this.#keys.add(query.key);
+      if (isTypedKey) this.#typed.add(query.key);
+    }
     if (recorded.kind !== 'key') return;
     if (recorded.isRawKey) this.#keys.add(recorded.key);
     else this.#keys.delete(recorded.key);
@@ -144,6 +157,10 @@ export class RawKeys {
 
   has(key: string): boolean {
     return this.#keys.has(key);
+  }
+
+  isTyped(key: string): boolean {
+    return this.#typed.has(key);
   }
 }
 

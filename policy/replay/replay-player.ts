@@ -7,6 +7,7 @@ import {
   type Limit,
   type PolicySet,
   RAW_SIGNING_DENIED,
+  RAW_SIGNING_ENDED,
 } from '../decision.ts';
 import { delegatingSubject } from '../names/identity-facts.ts';
 import { describeQuorum } from '../rule/describe-quorum.ts';
@@ -22,6 +23,8 @@ export interface ReplayAssumptions {
   readonly isApproved?: boolean | undefined;
   /** True if the key was created with `--raw-signing`. */
   readonly isRawKey?: boolean | undefined;
+  /** True if the key has made a typed signature. */
+  readonly isTypedKey?: boolean | undefined;
 }
 
 export interface ReplayedDecision {
@@ -50,16 +53,10 @@ export class PolicyReplayer {
     this.guards = new ReplayGuards(maxGuardValues);
   }
 
-  play(
-    query: KeyUseQuery,
-    { isApproved = false, isRawKey = false }: ReplayAssumptions = {},
-  ): ReplayedDecision {
+  play(query: KeyUseQuery, { isApproved = false, ...key }: ReplayAssumptions = {}): ReplayedDecision {
     const { effect, rule, alternatives, observed = [] } = this.policy.decide(query);
-    // Like the broker, refuse raw signing with a typed key, since raw bytes could encode any content.
-    const { operation, key } = query;
-    if (effect === 'allow' && operation === 'sign' && !isRawKey && !this.policy.takesRawSigning(key)) {
-      return { effect: 'deny', rule, why: RAW_SIGNING_DENIED, quorum: '', release: NO_OP };
-    }
+    const whyNotRaw = effect === 'allow' ? this.#rawSigningRefusal(query, key) : undefined;
+    if (whyNotRaw !== undefined) return { effect: 'deny', rule, why: whyNotRaw, quorum: '', release: NO_OP };
     if (effect === 'deny' || alternatives === undefined || alternatives.length === 0) {
       return { effect, rule, why: '', quorum: '', release: NO_OP };
     }
@@ -104,6 +101,13 @@ export class PolicyReplayer {
       };
     }
     return { effect: 'deny', ...(refusal ?? { rule, why: '' }), quorum: '', release: NO_OP };
+  }
+
+  /** Like the broker, refuses raw signing with a typed key, since raw bytes could encode any content. */
+  #rawSigningRefusal({ operation, key }: KeyUseQuery, known: ReplayAssumptions): string | undefined {
+    if (operation !== 'sign' || known.isRawKey) return undefined;
+    if (known.isTypedKey) return RAW_SIGNING_ENDED;
+    return this.policy.takesRawSigning(key) ? undefined : RAW_SIGNING_DENIED;
   }
 }
 

@@ -1,6 +1,6 @@
 import { describe, expect, test } from 'vitest';
 import { compilePolicy } from '../decide/compile.ts';
-import { type Allowance, type KeyUseQuery, RAW_SIGNING_DENIED } from '../decision.ts';
+import { type Allowance, type KeyUseQuery, RAW_SIGNING_DENIED, RAW_SIGNING_ENDED } from '../decision.ts';
 import { readRecordedEntry } from './recorded-entry.ts';
 import { Simulation } from './replay.ts';
 import { encodeInputs } from './replay-inputs.ts';
@@ -270,6 +270,16 @@ describe('simulating a new policy against audit entries', () => {
     expect(simulate(typed, [uses])).toMatchObject({ stillAllowed: 1, flips: [] });
     expect(simulate(typed, [made(true), entry()])).toMatchObject({ stillAllowed: 1, flips: [] });
     expect(simulate(typed, [made(true), made(false), entry()])).toMatchObject({ nowDenied: 1 });
+  });
+
+  test('denies raw signing after a typed signature with the key, even if the new policy has no typed rule', () => {
+    const refused = { decision: 'deny', reason: 'POLICY_DENIED', performed: 'no' };
+    const jwt = entry({ operation: 'sign-jwt' });
+    const allowed = (entries: object[]) => simulate(policy(SIGNS), entries).nowAllowed;
+    expect(allowed([entry(refused)])).toBe(1);
+    expect(allowed([{ ...jwt, ...refused }, entry(refused)])).toBe(1);
+    expect(allowed([jwt, entry(refused)])).toBe(0);
+    expect(allowed([entry({ ...refused, detail: { why: RAW_SIGNING_ENDED } })])).toBe(0);
   });
 
   test('still denies a request for a key that did not exist, even if the new policy would allow it', () => {

@@ -166,6 +166,7 @@ export class Simulation {
     const played = this.#player.play(query, {
       isApproved: effect === 'allow' && request.isAsked,
       isRawKey: this.#rawKeys.has(query.key),
+      isTypedKey: this.#rawKeys.isTyped(query.key),
     });
     if (played.effect === 'allow' && request.isUnused) played.release();
     if (accessLevel(played.effect, played.quorum !== '') !== accessLevel(effect, request.isAsked))

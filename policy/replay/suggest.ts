@@ -35,6 +35,7 @@ interface Use {
 interface AllowedRequest {
   readonly query: KeyUseQuery;
   readonly isRawKey: boolean;
+  readonly isTypedKey: boolean;
   requests: number;
 }
 
@@ -150,10 +151,11 @@ export class SuggestionBuilder {
     if (operation === 'sign-certificate') addProfile(use, query.decisionInputs?.typed?.facts['profile']);
     const kept = ssh === undefined ? { spiffeId, key, operation, algorithm } : query;
     const isRawKey = this.#rawKeys.has(key);
-    const name = `${operation} ${algorithm} ${isRawKey} ${ssh}`;
+    const isTypedKey = this.#rawKeys.isTyped(key);
+    const name = `${operation} ${algorithm} ${isRawKey} ${isTypedKey} ${ssh}`;
     const known = done.get(name);
     if (known !== undefined) known.requests++;
-    else done.set(name, { query: kept, isRawKey, requests: 1 });
+    else done.set(name, { query: kept, isRawKey, isTypedKey, requests: 1 });
   }
 
   #use({ spiffeId, key: used }: KeyUseQuery): Use | undefined {
@@ -204,10 +206,11 @@ export class SuggestionBuilder {
       this.#payloads +
       denied.reduce((sum, { requests }) => sum + requests, 0);
     const rawSignings = new Map<string, number>();
-    for (const { query, requests } of denied) {
+    for (const { query, isTypedKey, requests } of denied) {
       const { operation, key } = query;
-      if (operation === 'sign' && uses.some((use) => use.key === key && isTyped(use)))
-        rawSignings.set(key, (rawSignings.get(key) ?? 0) + requests);
+      if (operation !== 'sign') continue;
+      const isClosed = isTypedKey || uses.some((use) => use.key === key && isTyped(use));
+      if (isClosed) rawSignings.set(key, (rawSignings.get(key) ?? 0) + requests);
     }
     for (const [key, requests] of rawSignings) {
       notes.add(
@@ -248,7 +251,7 @@ function isTyped({ allowed }: Use): boolean {
 function deniedBy(policy: string, uses: readonly Use[]): readonly AllowedRequest[] {
   const player = new PolicyReplayer(compilePolicy(new TextEncoder().encode(policy), { hash: '' }));
   return uses.flatMap(({ done }) =>
-    [...done.values()].filter(({ query, isRawKey }) => player.play(query, { isRawKey }).effect === 'deny'),
+    [...done.values()].filter(({ query, ...key }) => player.play(query, key).effect === 'deny'),
   );
 }
 /** True if a rule could match the request's names. No rule can have allowed any other request. */

@@ -16,6 +16,8 @@ export interface KeyAbility {
   readonly algorithms: readonly string[];
   /** True if the key was created with `--raw-signing`. */
   readonly rawSigning: boolean;
+  /** True if the key has made a typed signature, which has ended its raw signing. */
+  readonly typedOnly: boolean;
 }
 
 /** One operation on one key that an allow rule grants. `key` is empty for `random`. */
@@ -31,7 +33,13 @@ export interface Permission {
   readonly holders: readonly LoadedRule[];
 }
 
-const RANDOM: KeyAbility = { key: '', operation: 'random', algorithms: [''], rawSigning: false };
+const RANDOM: KeyAbility = {
+  key: '',
+  operation: 'random',
+  algorithms: [''],
+  rawSigning: false,
+  typedOnly: false,
+};
 const ANY_IDENTITY = { now: 0, clockDoubtMs: 0, evidence: [] };
 
 /** Lists permissions by querying the compiled policy, so that a review always agrees with real decisions. */
@@ -53,8 +61,8 @@ export class Permissions {
     const hasPeers = loaded.tenants.length > 0 || loaded.rules.some(isDryRun);
     this.#precedence = hasPeers ? new Precedence(loaded) : undefined;
     this.#abilities = abilities.filter(
-      ({ key, operation, rawSigning }) =>
-        operation !== 'sign' || rawSigning || this.policy.takesRawSigning(key),
+      ({ key, operation, rawSigning, typedOnly }) =>
+        operation !== 'sign' || rawSigning || (!typedOnly && this.policy.takesRawSigning(key)),
     );
     this.#byKey = Map.groupBy(this.#abilities, ({ key }) => key);
   }

@@ -213,21 +213,20 @@ describe('on SoftHSM2', () => {
       lastmile policy reload`);
     const added = await site.run(addMinter);
     expect(await signRaw()).toMatchObject(refused);
+    site.write('claims.json', '{"sub":"user-1"}');
+    await site.as('minter').run('sign-jwt shop/tokens claims.json --lifetime 5m');
 
     const removed = await site.run('lastmile workload remove minter');
     expect(await signRaw()).toMatchObject(refused);
     expect(added).toMatch(/gains: .*minter gains sign-jwt with shop\/tokens/);
     expect(removed).toMatch(/gains: +none/);
     await site.as('shop').run('sign shop/receipts /etc/os-release --out raw.sig');
-    expect(await site.run('lastmile policy check --online /etc/lastmile/policy.yaml 2>&1')).not.toContain(
-      'typed-only',
-    );
+    expect(await site.run('lastmile keys show shop/tokens')).toMatch(/raw signing: +never/);
     expect((await site.attempt(`${add} forger --key shop/tokens --allow sign`)).err).toContain(
-      'the rule typed-only.shop.tokens denies sign',
+      'shop/tokens has made a typed signature',
     );
 
     await site.run(addMinter);
-    site.write('claims.json', '{"sub":"user-1"}');
     await site.as('minter').run('sign-jwt shop/tokens claims.json --lifetime 5m');
     await site.run('lastmile workload remove minter');
     expect(await signRaw()).toMatchObject(refused);

@@ -71,6 +71,17 @@ export class LogIndex {
     return [...saved, ...(this.#marked?.uses.of(key) ?? []), ...this.#open.of(key)];
   }
 
+  /** Returns the keys that any received entry has used for one of the operations, with duplicates. */
+  keysUsedFor(operations: readonly string[]): string[] {
+    this.indexPending();
+    const saved = this.#db
+      .prepare('SELECT DISTINCT key FROM uses WHERE operation IN (SELECT value FROM json_each(?))')
+      .all(JSON.stringify(operations));
+    const unsaved = [...(this.#marked?.uses.all() ?? []), ...this.#open.all()];
+    const matching = unsaved.filter(({ operation }) => operations.includes(operation));
+    return [...saved, ...matching].map(({ key }) => String(key));
+  }
+
   take(rows: readonly EntryRow[]): void {
     for (const row of rows) this.#pending.push(row);
     if (this.#pending.length >= ROWS_AT_A_TIME) this.indexPending();

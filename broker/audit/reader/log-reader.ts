@@ -235,6 +235,12 @@ export class LogReader implements VersionUses {
     return [...this.#inherited.uses.filter((use) => use.key === key), ...this.#index.versionUses(key)];
   }
 
+  /** Returns the keys for which `versionUses` lists one of the operations. */
+  keysUsedFor(operations: readonly string[]): string[] {
+    const inherited = this.#inherited.uses.filter(({ operation }) => operations.includes(operation));
+    return [...new Set([...inherited.map(({ key }) => key), ...this.#index.keysUsedFor(operations)])];
+  }
+
   #has(leafIndex: number): boolean {
     return Number.isSafeInteger(leafIndex) && leafIndex >= 0 && leafIndex < this.size;
   }

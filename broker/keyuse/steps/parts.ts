@@ -15,6 +15,7 @@ import type { KnownAnswers } from '../../keys/tokens/known-answers.ts';
 import type { MemberFitness } from '../../keys/tokens/member-fitness.ts';
 import type { Quarantine } from '../../keys/tokens/quarantine.ts';
 import type { TokenPool } from '../../keys/tokens/token-pool.ts';
+import type { TypedKeys } from '../../keys/typed-keys.ts';
 import type { Freshness } from '../../state/cluster/freshness.ts';
 import type { Freezes } from '../../state/freezes.ts';
 import type { AuthoriseRetry, UseSnapshots } from '../cached-use.ts';
@@ -33,6 +34,7 @@ export interface StepOptions {
   readonly minDecrypt: Pick<MinDecryptVersions, 'rejectionReason'>;
   readonly refusedDecryptions?: Pick<RefusedDecryptions, 'notice' | 'noticeMismatch'>;
   readonly keyPools: KeyPools;
+  readonly typedKeys: Pick<TypedKeys, 'has' | 'mark'>;
   readonly keys: TokenKeys;
   readonly pool: TokenPool;
   readonly freezes: Freezes;

@@ -3,7 +3,7 @@
 import { isRsaEncryption } from '../../../hsm-adapters/algorithms.ts';
 import type { Decision } from '../../../policy/decision.ts';
 import type { Attempt, DigestedContent } from '../../audit/entry/entry.ts';
-import { Failure } from '../../common/errors/failure.ts';
+import { asFailure, Failure } from '../../common/errors/failure.ts';
 import { EmptyReservation, type UseReservation } from '../enforcement/reservation.ts';
 import type { Call } from '../idempotency/call.ts';
 import { type Permitted, Refused, type Reserved, type ReservedUse, type TokenWork } from '../use.ts';
@@ -11,6 +11,7 @@ import { performedOf, versionsOfAttempts } from '../use-entry.ts';
 import { attemptOnTokens } from './attempt.ts';
 import { failed } from './conclude.ts';
 import type { StepParts } from './parts.ts';
+import { markTypedKey } from './raw-signing.ts';
 import { checkSinks, recheck } from './recheck.ts';
 import { reserve } from './reserve.ts';
 import { type AttemptedUse, PolicyChanged } from './token-attempt.ts';
@@ -24,8 +25,10 @@ export function reserveUse(parts: StepParts, use: Permitted, work: Work): Worklo
   const { request } = permitted.call;
   if (request !== undefined) request.version = permitted.version?.version;
   const reservation = reserve(parts, permitted, work.shown);
-  if (!(reservation instanceof Promise)) return new WorkloadUse(parts, permitted, reservation, work);
-  return reservation.then((taken) => new WorkloadUse(parts, permitted, taken, work));
+  if (!(reservation instanceof Promise)) {
+    return new WorkloadUse(parts, permitted, reservation, work).withKeyMarked();
+  }
+  return reservation.then((taken) => new WorkloadUse(parts, permitted, taken, work).withKeyMarked());
 }
 
 /** Audits a permitted use as a failure, not as a denial, and reserves nothing for it. @throws Failure */
@@ -99,6 +102,18 @@ export class WorkloadUse implements AttemptedUse, ReservedUse {
 
   failed(failure: Failure): Promise<Failure> {
     return failed(this.#parts, this, failure);
+  }
+
+  /** Returns synchronously unless this is the key's first typed signature. @throws Failure, audited */
+  withKeyMarked(): WorkloadUse | Promise<WorkloadUse> {
+    const marking = markTypedKey(this.#parts, this.permitted);
+    if (marking === undefined) return this;
+    return marking.then(
+      () => this,
+      async (error: unknown) => {
+        throw await this.failed(asFailure(error));
+      },
+    );
   }
 
   /** Continues a verification with another key version. */

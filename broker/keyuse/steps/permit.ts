@@ -1,7 +1,7 @@
 /** Evaluates the policy, and only then looks up and checks the key version. This keeps invariant 1 of `use-key.ts`. */
 
 import { canonicalAlgorithmName } from '../../../hsm-adapters/algorithms.ts';
-import { type Decision, RAW_SIGNING_DENIED } from '../../../policy/decision.ts';
+import type { Decision } from '../../../policy/decision.ts';
 import { isReservedKeyName } from '../../../policy/names/key-name.ts';
 import { NO_SUCH_KEY } from '../../../policy/replay/explain.ts';
 import { ciphertextRejected, denied } from '../../common/errors/failure.ts';
@@ -26,6 +26,7 @@ import {
 import { decide } from './decide.ts';
 import type { AnyKeyOperation } from './operation.ts';
 import type { StepParts } from './parts.ts';
+import { rawSigningRefusal } from './raw-signing.ts';
 
 /** Like `permit`, for the version that the ciphertext, an earlier try or the request selects. @throws Refused */
 export function admit(parts: StepParts, use: Use, operation: AnyKeyOperation): Permitted {
@@ -69,9 +70,8 @@ export function permit(
   if (jose === undefined) return undefined;
   const algorithm = isDecrypting(use) ? use.algorithm : jose;
   const permitted = { ...use, algorithm, decision, version, jose };
-  if (isForbiddenRawSigning(parts, permitted)) {
-    onRefusal(new Refused(use, denied(), decision, {}, RAW_SIGNING_DENIED));
-  }
+  const whyNotRaw = rawSigningRefusal(parts, permitted);
+  if (whyNotRaw !== undefined) onRefusal(new Refused(use, denied(), decision, {}, whyNotRaw));
   // Signature verification uses no token, so region restrictions do not apply.
   const outOfReach = use.operation === 'verify' ? undefined : regions.rejectionReason(version, decision);
   if (outOfReach !== undefined) onRefusal(new Refused(use, outOfReach, decision));
@@ -111,17 +111,4 @@ export function withOnlyAlgorithm(parts: StepParts, use: Use, wanted: number): U
   const [algorithm, another] = parts.catalog.find(use.key, wanted)?.algorithms ?? [];
   if (algorithm === undefined || another !== undefined) return use;
   return { ...use, algorithm };
-}
-
-/**
- * A key named in a typed-signing rule may not sign raw bytes, unless its catalog entry allows it. Raw bytes could encode
- * anything, such as a JWT or a certificate that those rules would deny.
- */
-export function isForbiddenRawSigning(
-  { policy }: StepParts,
-  { operation, key, version }: Permitted,
-): boolean {
-  if (operation !== 'sign') return false;
-  if (policy().takesRawSigning(key)) return false;
-  return version?.rawSigning !== true;
 }

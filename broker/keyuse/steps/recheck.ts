@@ -12,7 +12,7 @@ import { checkKeyState, keyFrozen, type UseStage } from '../key-checks.ts';
 import type { Permitted, Use, VersionedUse } from '../use.ts';
 import { decisionIfFresh, evaluate } from './decide.ts';
 import type { StepParts } from './parts.ts';
-import { isForbiddenRawSigning } from './permit.ts';
+import { rawSigningRefusal } from './raw-signing.ts';
 import { checkDates } from './validate.ts';
 
 /** Returns a Failure if the use must stop, the new Decision if a changed policy still allows it, or else undefined. */
@@ -29,6 +29,7 @@ export function recheck(
     checkRuleFreshness(parts, permitted, reservation) ??
     checkVersion(parts, permitted, stage);
   if (failure !== undefined) return failure;
+  if (rawSigningRefusal(parts, permitted) !== undefined) return denied();
   if (policy().hash !== permitted.decision.policyHash) return decideAgain(parts, permitted);
   return checkTimeWindow(parts, permitted, reservation) ?? reservation.approval?.rejectionReason();
 }
@@ -135,7 +136,6 @@ function checkTimeWindow(
 function decideAgain(parts: StepParts, permitted: Permitted): Failure | Decision {
   const { clock, freshness } = parts;
   if (permitted.isContentCurrent?.(permitted) === false) return denied();
-  if (isForbiddenRawSigning(parts, permitted)) return denied();
   const inputs = { ...permitted.decisionInputs, now: clock.now(), clockDoubtMs: clock.uncertaintyMs() };
   const decision = evaluate(parts, permitted, inputs, freshness?.ageMs());
   if (decision.effect === 'allow') return decision;

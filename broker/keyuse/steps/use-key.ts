@@ -68,7 +68,7 @@ export async function useKey(
     if (retry?.result !== undefined) {
       return await returnStored(parts, permitted, retry, retry.result, work.shown);
     }
-    // Reserve limits and approvals (2).
+    // Reserve limits and approvals (2). Before a key's first typed signature, also end its raw signing.
     const reserving = reserveUse(parts, permitted, work);
     const reserved = reserving instanceof Promise ? await reserving : reserving;
     // Recheck (3), call a token and check its result, with one failover.

@@ -103,7 +103,7 @@ export const POLICY_YAML = `# Lastmile policy. A request is denied unless a rule
 # Operations: sign, verify, encrypt, decrypt, re-encrypt, mac, verify-mac, generate-data-key, random.
 # Typed signing operations, in which the broker builds the signed document: sign-jwt, sign-certificate, sign-dsse,
 # sign-ssh-certificate.
-# A key that any rule names for typed signing cannot sign raw bytes.
+# A key that any rule names for typed signing, or that has made a typed signature, cannot sign raw bytes.
 #
 # Validate this file:  lastmile policy check .lastmile/policy.yaml
 # Explain a decision:  lastmile policy explain --workload ID --key NAME --operation sign

@@ -27,6 +27,7 @@ import { KeyPools } from '../../keys/pools/key-pools.ts';
 import { SELF_TEST_RETRY_MS } from '../../keys/token-keys.ts';
 import { ConfiguredTokens } from '../../keys/tokens/configured-tokens.ts';
 import { TokenProbe } from '../../keys/tokens/token-health.ts';
+import { TypedKeys } from '../../keys/typed-keys.ts';
 import { CertificateStatus } from '../../keyuse/certificates/certificate-status.ts';
 import { openEnforcement } from '../../keyuse/enforcement/open-enforcement.ts';
 import { BudgetSurvey } from '../../keyuse/enforcement/rate-limits/budget-survey.ts';
@@ -254,8 +255,10 @@ async function openStorage(startup: Startup) {
   catalog.retryWith(writes);
   await catalog.share(cluster);
   if (prepared?.catalog === undefined) startup.tls.followRenewalCa(catalog);
+  const typedKeys = opened.use(new TypedKeys({ store, cluster }));
+  typedKeys.recover(audit.reader, log);
   const base = { store, cluster, catalog, audit, log };
-  return { ...startup, ...base, base, clusterCode, dataId, verifier, signedLog, writes, state };
+  return { ...startup, ...base, base, typedKeys, clusterCode, dataId, verifier, signedLog, writes, state };
 }
 
 /** Starts the token workers, or adopts those of the broker that this one replaces. */
@@ -443,6 +446,7 @@ async function openKeyUse(
     administrators: { has: (id) => configuration.current.administrators.includes(id) },
     catalog,
     keyPools: new KeyPools({ store, catalog, keys, freezes, cluster }),
+    typedKeys: services.typedKeys,
     minDecrypt,
     refusedDecryptions,
     emergencyUses: services.emergencyUses,
@@ -600,6 +604,7 @@ async function assembleCore(
     dataId: services.dataId,
     cluster,
     catalog: services.catalog,
+    typedKeys: services.typedKeys,
     freezes,
     policy,
     clusterPolicy: services.clusterPolicy,

@@ -21,6 +21,7 @@ import type { RotationPlans } from '../../keys/rotation/bulk/rotation-plans.ts';
 import type { Rotations } from '../../keys/rotation/key-rotation.ts';
 import type { PinDates } from '../../keys/tokens/pin-age/pin-dates.ts';
 import type { ProcessUsers } from '../../keys/tokens/process-users.ts';
+import type { TypedKeys } from '../../keys/typed-keys.ts';
 import type { Certificates } from '../../keyuse/certificates/certificates.ts';
 import type { Enforcement } from '../../keyuse/enforcement/open-enforcement.ts';
 import type { BudgetSurvey } from '../../keyuse/enforcement/rate-limits/budget-survey.ts';
@@ -126,6 +127,7 @@ export interface BrokerComponents extends KeysOnTokens {
   readonly sharedGaps: SharedGaps | undefined;
   readonly sharedUses: SharedUses;
   readonly minDecrypt: MinDecryptVersions;
+  readonly typedKeys: TypedKeys;
   readonly consumers: KeyConsumers;
   readonly sinks: Sinks;
   readonly telemetryExporter: TelemetryExporter;

@@ -98,6 +98,7 @@ export function createRouter(
         formerMembers: parts.formerMembers,
         sharedGaps: parts.sharedGaps,
         minDecrypt: parts.minDecrypt,
+        typedKeys: parts.typedKeys,
         consumers: parts.consumers,
         keys: parts.keys,
         certificates: parts.certificates,

@@ -5,7 +5,7 @@ import type { StateStore } from '../sqlite/database.ts';
 import type { KeyVersionRow, StateTime } from '../tables/key-rows.ts';
 
 interface StoredVersion
-  extends Pick<KeyVersionRow, 'name' | 'version' | 'purpose' | 'state' | keyof StateTime> {
+  extends Pick<KeyVersionRow, 'name' | 'version' | 'purpose' | 'state' | 'rawSigning' | keyof StateTime> {
   readonly algorithms: readonly string[];
   readonly spec: { readonly type: string };
 }

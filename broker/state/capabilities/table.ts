@@ -6,6 +6,7 @@
 import type { LoadedPolicy } from '../../../policy/load/load.ts';
 import type { CapabilityWithTable } from '../sqlite/first-use-tables.ts';
 import type { CapabilityRow, RowWithTable } from './row.ts';
+import { reopenedKeys } from './typed-keys.ts';
 
 const TABLE = {
   'except-operations': {
@@ -17,6 +18,11 @@ const TABLE = {
     neededBy: 'every member',
     inPolicy: ({ rules }) => rules.some(({ alternatives }) => alternatives !== undefined),
     rollback: 'stores nothing',
+  },
+  'typed keys': {
+    neededBy: 'no member',
+    inPolicy: 'never',
+    rollback: { effect: 'warns', uses: reopenedKeys },
   },
 } satisfies Record<string, CapabilityRow> & Record<CapabilityWithTable, RowWithTable>;
 

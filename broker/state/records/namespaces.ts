@@ -166,6 +166,21 @@ export const RECORD_LOSSES: Namespace<{ readonly id: string }, object, 'all', 'i
   decode: () => ({}),
 };
 
+interface TypedKey {
+  readonly key: string;
+}
+
+/** The keys that have made a typed signature. `TypedKeys.recover` finds the records that a restore has lost. */
+export const TYPED_KEYS: Namespace<TypedKey, TypedKey, 'all', 'insert'> = {
+  prefix: 'typed',
+  write: 'insert',
+  lifetime: 'permanent',
+  path: ({ key }) => [key],
+  scope: () => [],
+  encode: ({ key }) => ({ holder: key }),
+  decode: ({ holder }) => ({ key: holder }),
+};
+
 export const NAMESPACES = [
   ...Object.values(RUN_ACTORS),
   ...Object.values(WAITING_JOBS),
@@ -173,6 +188,7 @@ export const NAMESPACES = [
   RENEWAL_RETRIES,
   OBJECT_CLAIMS,
   RECORD_LOSSES,
+  TYPED_KEYS,
 ];
 
 /** Returns the name under which recovery reports a row of an attestation entry: a record's, or `bearer` for a token. */

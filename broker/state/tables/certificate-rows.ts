@@ -202,3 +202,18 @@ function conditionsOf(filter: CertificateFilter) {
       .map((value) => (typeof value === 'string' ? value : Number(value))),
   };
 }
+
+/** Returns the names of the keys that issued the stored certificates. It reads one row for each issuer key. */
+export function issuingKeys(store: StateStore): string[] {
+  const rows = store
+    .sql(
+      `WITH RECURSIVE issuer (id) AS (
+         SELECT min(authority_key_id) FROM certificate
+         UNION ALL
+         SELECT (SELECT min(authority_key_id) FROM certificate WHERE authority_key_id > id) FROM issuer WHERE id IS NOT NULL
+       )
+       SELECT (SELECT key FROM certificate WHERE authority_key_id = id LIMIT 1) AS key FROM issuer WHERE id IS NOT NULL`,
+    )
+    .all();
+  return rows.map(({ key }) => String(key));
+}

@@ -83,3 +83,15 @@ export class FinalLogRows {
       .run(origin, size, root, completeSince);
   }
 }
+
+/** Returns the keys that a former member used for one of the operations. */
+export function keysInFinalLogs(store: StateStore, operations: readonly string[]): string[] {
+  if (!store.isSwitchedOver) return [];
+  const rows = store
+    .sql(
+      `SELECT DISTINCT log.key FROM cluster_final_totals AS log, json_each(log.totals, '$.uses') AS use
+       WHERE use.value ->> 'operation' IN (SELECT value FROM json_each(?))`,
+    )
+    .all(JSON.stringify(operations));
+  return rows.map(({ key }) => String(key));
+}

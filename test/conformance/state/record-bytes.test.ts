@@ -8,6 +8,7 @@ import { RunActors } from '../../../broker/approvals/run-actors.ts';
 import { WaitingJobs } from '../../../broker/approvals/waiting-jobs.ts';
 import { canonicalize } from '../../../broker/audit/entry/canonical.ts';
 import { ObjectClaims, recordLoss } from '../../../broker/keys/object-claims.ts';
+import { TypedKeys } from '../../../broker/keys/typed-keys.ts';
 import { Successors } from '../../../broker/keyuse/renewal/successors.ts';
 import { BearerReplay } from '../../../broker/server/recovery/bearer-tokens.ts';
 import { encodeCall } from '../../../broker/state/cluster/call.ts';
@@ -160,4 +161,14 @@ test('losses of records, and their digest, which a state file stores', () => {
   expect(new ObjectClaims(store, CLUSTER).losses()).toMatchInlineSnapshot(
     `"8666940b4dcac6c45b56807bda2c530337b7c9d32021f39a10d4a7582f57b140"`,
   );
+});
+
+test('typed keys', async () => {
+  await new TypedKeys({ store, cluster: undefined }).mark('team/ca', () => true);
+  expect(written()).toMatchInlineSnapshot(`
+    "calls
+    ["bearers","put",["list",{"digest":"typed/team/ca","number":0,"holder":"team/ca","pod":"","at":0,"expires":9007199254740991}]]
+    rows
+    typed/team/ca | 0 | team/ca |  | 0 | 9007199254740991"
+  `);
 });

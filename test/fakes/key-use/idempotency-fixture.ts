@@ -17,6 +17,7 @@ import { TokenKeys } from '../../../broker/keys/token-keys.ts';
 import type { FitnessOfMember } from '../../../broker/keys/tokens/member-fitness.ts';
 import { TokenMarks } from '../../../broker/keys/tokens/token-marks.ts';
 import { TokenPool } from '../../../broker/keys/tokens/token-pool.ts';
+import { TypedKeys } from '../../../broker/keys/typed-keys.ts';
 import type { BrokerClock } from '../../../broker/keyuse/enforcement/clock.ts';
 import { type Enforcement, openEnforcement } from '../../../broker/keyuse/enforcement/open-enforcement.ts';
 import { Call } from '../../../broker/keyuse/idempotency/call.ts';
@@ -255,6 +256,7 @@ export class RepeatFixture {
         catalog: this.catalog,
         freezes: freezesIn(this.store),
       }),
+      typedKeys: new TypedKeys({ store: this.store, cluster: undefined }),
       minDecrypt: minDecryptIn(this.store, this.catalog),
       consumers: consumersIn(this.store),
       log: () => undefined,

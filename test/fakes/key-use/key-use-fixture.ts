@@ -14,6 +14,7 @@ import { Regions } from '../../../broker/keys/regions/regions.ts';
 import { TokenKeys } from '../../../broker/keys/token-keys.ts';
 import { TokenMarks } from '../../../broker/keys/tokens/token-marks.ts';
 import { TokenPool } from '../../../broker/keys/tokens/token-pool.ts';
+import { TypedKeys } from '../../../broker/keys/typed-keys.ts';
 import { CertificateStatus } from '../../../broker/keyuse/certificates/certificate-status.ts';
 import { Certificates } from '../../../broker/keyuse/certificates/certificates.ts';
 import { Enforcer, type EnforcerOptions } from '../../../broker/keyuse/enforcement/enforcer.ts';
@@ -120,6 +121,7 @@ export class KeyUseFixture {
   readonly catalog: KeyCatalog;
   readonly freezes: Freezes;
   readonly minDecrypt: MinDecryptVersions;
+  readonly typedKeys = new TypedKeys({ store: this.store, cluster: undefined });
   readonly consumers: KeyConsumers;
   readonly keys: TokenKeys;
   readonly pool: TokenPool;
@@ -208,6 +210,7 @@ export class KeyUseFixture {
         catalog: this.catalog,
         freezes: this.freezes,
       }),
+      typedKeys: this.typedKeys,
       minDecrypt: this.minDecrypt,
       refusedDecryptions: {
         notice: (draft) => this.refusedDecryptions?.notice(draft),

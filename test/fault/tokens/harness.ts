@@ -11,6 +11,7 @@ import { SELF_TEST_RETRY_MS, TokenKeys } from '../../../broker/keys/token-keys.t
 import { TokenMarks } from '../../../broker/keys/tokens/token-marks.ts';
 import { TokenPool } from '../../../broker/keys/tokens/token-pool.ts';
 import { PIPELINING } from '../../../broker/keys/tokens/token-ranking.ts';
+import { TypedKeys } from '../../../broker/keys/typed-keys.ts';
 import { Enforcer } from '../../../broker/keyuse/enforcement/enforcer.ts';
 import { StateStore } from '../../../broker/state/sqlite/database.ts';
 import type { TokenAdapter, TokenConfig } from '../../../hsm-adapters/adapter.ts';
@@ -150,6 +151,7 @@ export class KeyUseUnderLoad {
         catalog: this.#catalog,
         freezes: freezesIn(store),
       }),
+      typedKeys: new TypedKeys({ store, cluster: undefined }),
       minDecrypt: minDecryptIn(store, this.#catalog),
       log,
     });

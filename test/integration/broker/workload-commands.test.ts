@@ -352,15 +352,16 @@ describe('workload commands when policy changes need approval', () => {
     expect((await succeed('workload remove orders')).err).toContain('keeps its access until');
   });
 
-  it("`workload remove` proposes the removal of a key's last typed rule together with the deny rule", async () => {
+  it("`workload remove` proposes the removal of a key's last typed rule, and no other change", async () => {
     const activate = async (line: string) => {
       const { approval, policyHash } = JSON.parse((await succeed(`${line} --json`)).out).proposal;
       await succeed(`approvals approve ${approval} --as alice --ssh-key approvers/alice --yes`);
       await succeed(`policy activate --hash ${policyHash} --reason approved`);
     };
+    const before = parse(read('policy.yaml'));
     await activate('workload add minter --key minter/jwt --allow sign-jwt');
     await activate('workload remove minter');
-    expect(parse(read('policy.yaml')).rules.at(-1)).toMatchObject({ effect: 'deny', keys: ['minter/jwt'] });
+    expect(parse(read('policy.yaml'))).toEqual(before);
   });
 
   it('`workload add` prints the required lastmile.yaml changes instead of applying them', async () => {

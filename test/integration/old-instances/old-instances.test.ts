@@ -80,6 +80,12 @@ describe.each(['bb7a259', ...RELEASES])(
       expect(seen.warnings.join('\n')).not.toContain('older than the log');
     });
 
+    it('closes a key to raw signing if the older broker made a JWT with it', async () => {
+      const { keys } = await admin.admin('ListKeyVersions', {});
+      const isClosed = (name: string) => keys.find(({ key }) => key === name).typedOnly;
+      expect(['mint/tokens', 'payments/jwt'].map(isClosed)).toEqual([true, false]);
+    });
+
     it("still enforces the older broker's monotonic guard value, used-up limits and spent approval", async () => {
       const mint = (seq: number) =>
         payments.signJwt({ key: 'mint/tokens', claims: { seq }, lifetimeSeconds: 300 });

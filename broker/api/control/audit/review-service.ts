@@ -8,6 +8,7 @@ import type { Alarm } from '../../../common/alarms/alarm.ts';
 import { ALARM_KINDS } from '../../../common/alarms/kinds/table.ts';
 import { Failure } from '../../../common/errors/failure.ts';
 import type { KeyCatalog } from '../../../keys/key-catalog.ts';
+import type { TypedKeys } from '../../../keys/typed-keys.ts';
 import { canPerform } from '../../../keyuse/key-checks.ts';
 import type { Freezes } from '../../../state/freezes.ts';
 import type { OperatorClock } from '../clock-service.ts';
@@ -16,6 +17,7 @@ import { type PolicyVersions, requireHash } from '../policy-service.ts';
 
 export interface ReviewServices {
   readonly catalog: KeyCatalog;
+  readonly typedKeys: Pick<TypedKeys, 'has'>;
   readonly freezes: Freezes;
   readonly policies: () => PolicyVersions;
   readonly administrators: () => readonly string[];
@@ -57,7 +59,7 @@ export function serveReviews({ serve, auditRead }: OperatorMethods, services: Re
       risks: (await services.alarms())
         .filter(({ id }) => ALARM_KINDS[id].isAcceptable)
         .map(({ id, about, summary, accepted = '' }) => ({ id, about, summary, accepted })),
-      abilities: abilitiesIn(services.catalog),
+      abilities: abilitiesIn(services),
       frozen: services.freezes.list().map(({ kind, subject }) => ({ kind, subject })),
       granted: services.grantedApprovals().map(({ id, act }) => ({
         id,
@@ -78,14 +80,14 @@ export function serveReviews({ serve, auditRead }: OperatorMethods, services: Re
   }));
 }
 
-function abilitiesIn(catalog: KeyCatalog) {
+function abilitiesIn({ catalog, typedKeys }: ReviewServices) {
   return catalog.names().flatMap((key) =>
     OPERATIONS.flatMap((operation) => {
       const able = catalog.versions(key).filter((version) => canPerform(version, operation));
       const algorithms = [...new Set(able.flatMap((version) => version.algorithms))];
-      return able.length === 0
-        ? []
-        : { key, operation, algorithms, rawSigning: able.some(({ rawSigning }) => rawSigning) };
+      if (able.length === 0) return [];
+      const rawSigning = able.some((version) => version.rawSigning);
+      return { key, operation, algorithms, rawSigning, typedOnly: !rawSigning && typedKeys.has(key) };
     }),
   );
 }

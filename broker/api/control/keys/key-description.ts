@@ -9,12 +9,14 @@ import type { MinDecryptVersions } from '../../../keys/lifecycle/min-decrypt-ver
 import { distinctPublicKeys } from '../../../keys/public-keys.ts';
 import { replicasOf } from '../../../keys/replicas.ts';
 import type { TokenKeys } from '../../../keys/token-keys.ts';
+import type { TypedKeys } from '../../../keys/typed-keys.ts';
 import type { Freezes } from '../../../state/freezes.ts';
 import { isRetired, isRolledBack } from '../../../state/tables/key-rows.ts';
 
 export interface KeyDescriptionServices {
   readonly keys: TokenKeys;
   readonly minDecrypt: MinDecryptVersions;
+  readonly typedKeys: Pick<TypedKeys, 'has'>;
   readonly freezes: Freezes;
   readonly encryptionsReserved: (name: string, version: number) => Promise<number>;
   /** Returns where external verifiers can fetch the public key, or an empty string if it is not published. */
@@ -71,6 +73,7 @@ export async function describeVersion(
     rolledBack: isRolledBack(version),
     minDecryptVersion: version.purpose === 'encrypt' ? services.minDecrypt.of(version.name) : 0,
     rawSigning: version.rawSigning,
+    typedOnly: !version.rawSigning && services.typedKeys.has(version.name),
     extraUsages: recordedExcess(version.spec, version.extraUsages ?? [], version.purpose),
     onceExtractable: services.keys.wasExtractable(version.id),
     madeWith: version.madeWith,

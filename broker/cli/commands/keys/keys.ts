@@ -43,7 +43,7 @@ const KEY_CHECKS = {
     help: "how often the broker verifies the token's results; sampled and never are only for ECDSA and symmetric keys",
     choices: ['always', 'sampled', 'never'],
   },
-  '--raw-signing': 'allow signing raw messages and digests even if a typed signing rule names the key',
+  '--raw-signing': 'allow signing raw messages and digests even if the key is used for typed signing',
 } as const;
 
 const IMPORT_OPTIONS = {
@@ -419,7 +419,8 @@ function keyText(v: KeyVersion__Output | null | undefined, current = ''): string
       `${v.minDecryptVersion || ''}${v.version < v.minDecryptVersion ? ': this version cannot decrypt' : ''}`,
     ],
     ['decrypt only', v.decryptOnly ? 'yes' : ''],
-    ['raw signing', v.rawSigning ? 'yes, regardless of typed signing rules' : ''],
+    ['raw signing', v.rawSigning ? 'yes, as well as typed signing' : ''],
+    ['raw signing', v.typedOnly ? 'never: the key has made a typed signature' : ''],
   ]);
   if (v.publicKeys < 2) return v.publicKeyPem === '' ? text : `${text}${pemText(v.publicKeyPem)}`;
   return `${text}\nEach token signs with a different key. Verifiers need all ${v.publicKeys}:\n${v.replicas

@@ -5,7 +5,7 @@ import { isDeepStrictEqual } from 'node:util';
 import { type KeyPurpose, purposeOf } from '../../../../hsm-adapters/algorithms.ts';
 import { isTypedOnlyRule } from '../../../../policy/load/typed-only.ts';
 import { isKeyName, isReservedKeyName } from '../../../../policy/names/key-name.ts';
-import { FACTS_TYPE, OPERATIONS, type Operation, PURPOSE_OF } from '../../../../policy/operations.ts';
+import { OPERATIONS, type Operation, PURPOSE_OF } from '../../../../policy/operations.ts';
 import { matchesPattern, parseSpiffeIdPattern, patternsOverlap } from '../../../../policy/rule/pattern.ts';
 import { formatYaml, setYamlValue } from '../../../../policy/source/edit.ts';
 import type { ControlClient } from '../../../client/control-client.ts';
@@ -37,7 +37,7 @@ import {
 } from './instance.ts';
 import { planJwtIdentity } from './jwt-identity.ts';
 import { networksToWrite, untiedWarnings } from './networks.ts';
-import { decidingVersion } from './raw-signing.ts';
+import { decidingVersion, refuseMixedSigning } from './raw-signing.ts';
 
 const DEFAULT_ALGORITHM = { sign: 'ES256', encrypt: 'A256GCM', mac: 'HS256' } as const;
 /** A rule that issues certificates is narrow only with a list of names, which its author must write. */
@@ -278,40 +278,17 @@ function refuseTypedOnlyKey({ loaded }: PolicyChange, spiffeId: string, { key, a
   );
 }
 
-/** False if raw signing with the key is already off, through another typed rule or a deny rule. */
-function mayTurnSignOff(diff: PolicyChange['diff']): boolean {
-  if (diff === undefined || diff.isCut) return true;
-  return diff.access.some(({ change, isTypedKey }) => change === 'loses' && isTypedKey);
-}
-
 /** Returns the key to create, or undefined if a suitable one exists. */
 async function planKey(
   client: ControlClient,
   { key, algorithm }: AddFlags,
   purpose: KeyPurpose,
-  { loaded: policy, diff }: PolicyChange,
+  change: PolicyChange,
   added: readonly string[],
 ): Promise<Parameters<typeof createKeyIfAbsent>[1] | undefined> {
-  const isTyped = (one: string): boolean => FACTS_TYPE[one as Operation] !== undefined;
-  const allowed = policy.rules
-    .filter(
-      ({ effect, keys }) => effect === 'allow' && keys.some((one) => matchesPattern(one, key.split('/'))),
-    )
-    .flatMap(({ operations }) => operations);
   const versions = (await client.admin('ListKeyVersions', {})).keys.filter((one) => one.key === key);
   const version = decidingVersion(versions);
-  // A typed signing rule turns off raw signing with its key, for every workload.
-  const isMixed = added.includes('sign')
-    ? allowed.some(isTyped)
-    : version && added.some(isTyped) && allowed.includes('sign') && mayTurnSignOff(diff);
-  if (isMixed && !version?.rawSigning)
-    throw new CliError(
-      EXIT.failed,
-      `the policy would allow both sign and typed signing with ${key}, which turns sign off`,
-      {
-        advice: 'use separate keys, or a key that was created with --raw-signing',
-      },
-    );
+  refuseMixedSigning(key, version, added, change);
   if (version === undefined) return { key, purpose, algorithms: [algorithm ?? DEFAULT_ALGORITHM[purpose]] };
   if (
     version.purpose === purpose &&

@@ -8,8 +8,6 @@ import { gainsOf, NO_GAINS, type PolicyGains, UNKNOWN_GAINS } from '../../../../
 import { type ActivePolicy, readActivePolicy, readPolicyChange } from '../../../../policy/load/change.ts';
 import type { LoadedPolicy } from '../../../../policy/load/load.ts';
 import type { PolicyDocument, PolicyText } from '../../../../policy/load/policy-text.ts';
-import { setYamlValue } from '../../../../policy/source/edit.ts';
-import { isIdOf } from '../../../../policy/tenant.ts';
 import {
   joinPolicy,
   splitPolicy,
@@ -41,7 +39,7 @@ import { requireValid } from '../../input/policy-file.ts';
 import type { CliContext } from '../../shared/context.ts';
 import { writeFiles } from '../../shared/write-files.ts';
 import { proposeInCluster } from './proposal.ts';
-import { planRawSigning, type RawSigningPlan } from './raw-signing.ts';
+import { settledKeys } from './raw-signing.ts';
 
 /** The terms of a rule that identify the caller. */
 export interface CallerTerms {
@@ -83,7 +81,7 @@ interface Draft {
   readonly text: PolicyText;
 }
 
-export interface PolicyChange extends RawSigningPlan {
+export interface PolicyChange {
   readonly content: Buffer;
   readonly loaded: LoadedPolicy;
   /** Undefined if nothing changes, or if this release cannot load the active policy. */
@@ -186,8 +184,8 @@ async function writeDraft(instance: Instance, content: Buffer): Promise<undefine
 }
 
 /**
- * Edits the platform's part of the active policy, validates the result and finds its gains. Adds a deny rule if the edit
- * would turn raw signing on. Changes nothing until `apply`.
+ * Edits the platform's part of the active policy, validates the result and finds its gains.
+ * Changes nothing until `apply`.
  * @param tenantFiles replace the files of the same tenants
  */
 export async function planPolicy(
@@ -198,20 +196,16 @@ export async function planPolicy(
   const { client, config, activePolicy: policy } = instance;
   const { policy: file, administrators, trustDomain } = config;
   const before = readActivePolicy(policy, { file, administrators, trustDomain });
-  const edited = draftPolicy(config, before, withTenantFiles(instance.policy, tenantFiles), edit);
-  if (edited.content.equals(policy)) {
+  const { content, text } = draftPolicy(config, before, withTenantFiles(instance.policy, tenantFiles), edit);
+  if (content.equals(policy)) {
     const apply = await planActivation(instance, policy);
-    const unchanged = { diff: undefined, gains: NO_GAINS, denyRules: [], rawSigningKeys: [] };
-    return { ...unchanged, content: policy, loaded: edited.text.loaded, apply };
+    return { content: policy, loaded: text.loaded, diff: undefined, gains: NO_GAINS, apply };
   }
-  const served = [trustDomain, ...config.trustDomains.map(({ name }) => name)];
-  const rawSigning = await planRawSigning(client, before.loaded, edited.text.loaded, served);
-  const { content, text } = withRules(config, before, edited, rawSigning.denyRules);
   const compared = diffPolicyTexts(before, text, undefined, Date.now());
   const diff = compared.ok ? compared.diff : undefined;
-  const gains = diff ? gainsOf(diff, rawSigning.rawSigningKeys) : UNKNOWN_GAINS;
+  const gains = diff ? gainsOf(diff, await settledKeys(client, diff)) : UNKNOWN_GAINS;
   const apply = await planActivation(instance, content);
-  return { ...rawSigning, content, loaded: text.loaded, diff, gains, apply };
+  return { content, loaded: text.loaded, diff, gains, apply };
 }
 
 function withTenantFiles(policy: Buffer, files: readonly TenantFile[]): Buffer {
@@ -232,20 +226,6 @@ function draftPolicy(
   const text = readPolicyChange(content, active, { file, administrators, trustDomain });
   requireValid(text.loaded);
   return { content, text };
-}
-
-function withRules(
-  config: LastmileConfig,
-  active: ActivePolicy,
-  draft: Draft,
-  added: readonly object[],
-): Draft {
-  if (added.length === 0) return draft;
-  const { rules, tenants } = draft.text.loaded;
-  const end = rules.filter(({ id }) => !tenants.some((tenant) => isIdOf(tenant, id))).length;
-  return draftPolicy(config, active, draft.content, (text) =>
-    added.reduce<string>((edited, rule, i) => setYamlValue(edited, ['rules', end + i], rule), text),
-  );
 }
 
 async function planActivation(instance: Instance, content: Buffer): Promise<PolicyChange['apply']> {

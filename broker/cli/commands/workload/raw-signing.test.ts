@@ -2,16 +2,12 @@
 
 import { readFileSync, writeFileSync } from 'node:fs';
 import { afterAll, beforeEach, describe, expect, it } from 'vitest';
-import { compilePolicy } from '../../../../policy/decide/compile.ts';
-import { anyGain } from '../../../../policy/diff/any-gain.ts';
-import { diffPolicyTexts } from '../../../../policy/diff/diff.ts';
 import { checkPolicy } from '../../../../policy/load/check.ts';
 import { readPolicyText } from '../../../../policy/load/policy-text.ts';
-import { TYPED_OPERATIONS } from '../../../../policy/operations.ts';
 import { CommandLine } from '../../../../test/fakes/commands/command-line.ts';
 import { SMALLEST_CONFIG } from '../../../../test/fakes/instance/smallest-config.ts';
+import { refusal } from '../../../../test/fakes/network/fake-broker.ts';
 import { policyHash } from '../../../server/policy/history.ts';
-import { policyDrift } from '../../reports/posture/policy-drift.ts';
 
 const cli = await CommandLine.start();
 afterAll(() => cli.stop());
@@ -31,9 +27,9 @@ const listOf = (rules: object[]) =>
   `rules:\n${rules.map((rule) => `  - ${JSON.stringify(rule)}\n`).join('')}`;
 const activate = (...rules: object[]) => writeFileSync(POLICY, `version: 1\n${listOf(rules)}`);
 
-function hasKeys(rawSigningByKey: Record<string, boolean>) {
+function hasKeys(settingsByKey: Record<string, object>) {
   const version = { state: 'active', purpose: 'sign', algorithms: ['ES256'] };
-  const keys = Object.entries(rawSigningByKey).map(([key, rawSigning]) => ({ ...version, key, rawSigning }));
+  const keys = Object.entries(settingsByKey).map(([key, settings]) => ({ ...version, key, ...settings }));
   cli.answers('ListKeyVersions', { keys });
 }
 
@@ -44,10 +40,7 @@ async function succeed(line: string) {
 }
 const remove = () => succeed('workload remove minter');
 
-function allowsSign(key: string, spiffeId = BILLING): boolean {
-  const policy = compilePolicy(active(), { hash: '' });
-  return policy.decide({ spiffeId, key, operation: 'sign', algorithm: 'ES256' }).effect === 'allow';
-}
+const ruleIds = () => readPolicyText(active()).loaded.rules.map(({ id }) => id);
 
 beforeEach(() => {
   writeFileSync(
@@ -57,108 +50,36 @@ beforeEach(() => {
   const profile = { spiffeId: MINTER.workloads[0], workloadApi: true };
   writeFileSync(cli.path('.lastmile/client/minter.json'), JSON.stringify(profile));
   activate(WILDCARD, MINTER);
-  hasKeys({ 'a/b': false });
+  hasKeys({ 'a/b': { typedOnly: true } });
   cli.answersPolicy(active);
   cli.broker.answers.set('ReloadPolicy', () => ({ policyHash: policyHash(active()) }));
 });
 
 describe("removing a key's last typed rule", () => {
-  it.each(TYPED_OPERATIONS)('denies sign for that key only, after %s', async (operation) => {
-    const ssh = operation === 'sign-ssh-certificate' ? { principals: ['a'], maxLifetime: '1h' } : undefined;
-    activate(WILDCARD, { ...MINTER, operations: [operation], ssh });
-    expect(await remove()).toMatchObject({ denyRules: [{ id: 'typed-only.a.b' }], gains: NONE });
-    expect([allowsSign('a/b'), allowsSign('a/c')]).toEqual([false, true]);
-  });
-
-  it('prints the deny rule, and writes nothing in a dry run', async () => {
-    const before = active();
-    const { out } = await run('workload remove minter --dry-run');
-    expect(out).toMatch(/raw signing: .*id: typed-only\.a\.b.*gains: +none/s);
-    expect(active()).toEqual(before);
-  });
-
-  it('denies sign even if no rule allows it yet, and keeps comments and line endings', async () => {
-    const head = '# Reviewed by security\r\nversion: 1   # the only one\r\n';
-    writeFileSync(POLICY, `${head}rules:\r\n  - ${JSON.stringify(MINTER)}\r\n# The end\r\n`);
-    await remove();
-    expect(String(active())).toContain(`${head}# The end\r\nrules:\r\n  - id: typed-only.a.b\r\n`);
-  });
-
-  it('covers the workloads of other trust domains', async () => {
-    const partner = 'spiffe://partner.example/app';
-    activate({ ...WILDCARD, workloads: [partner] }, MINTER);
-    expect((await remove()).gains).toEqual(NONE);
-    expect(allowsSign('a/b', partner)).toBe(false);
-  });
-
-  it('skips the keys that another typed rule names or that allow raw signing', async () => {
-    hasKeys({ 'a/b': false, 'a/raw': true, 'a/typed': false });
-    const other = { ...MINTER, id: 'other', workloads: [`${BILLING}-2`], keys: ['*/typed'] };
-    activate(WILDCARD, other, { ...MINTER, keys: ['a/b', 'a/raw', 'a/typed', 'a/absent'] });
-    expect(await remove()).toMatchObject({
-      denyRules: [{ keys: ['a/b'] }, { keys: ['a/absent'] }],
-      rawSigningKeys: ['a/raw'],
-      gains: NONE,
-    });
-    expect(allowsSign('a/raw')).toBe(true);
-  });
-
-  it('denies a wildcard as a whole', async () => {
-    activate(WILDCARD, { ...MINTER, keys: ['a/*'] });
-    expect(await remove()).toMatchObject({ denyRules: [{ keys: ['a/*'] }], gains: NONE });
-  });
-
-  it('denies keys by name if the wildcard matches one that allows raw signing, and reports future keys', async () => {
-    const many = Array.from({ length: 300 }, (_, i) => [`a/k${i}`, false]);
-    hasKeys({ 'a/raw': true, ...Object.fromEntries(many) });
-    activate(WILDCARD, { ...MINTER, keys: ['a/*'] });
-    expect((await remove()).gains.lines).toEqual([
-      expect.stringMatching(/gains sign with a\/\*.*raw signing/),
-    ]);
-    expect(['a/raw', 'a/k0', 'a/k299'].map((key) => allowsSign(key))).toEqual([true, false, false]);
-  });
-
-  it.each([{ when: 'request.bytes > 9' }, { algorithms: ['ES384'] }, { workloads: [`${BILLING}-2`] }])(
-    'does not rely on a deny rule with %j',
-    async (terms) => {
-      const deny = {
-        ...WILDCARD,
-        id: 'typed-only.a.b',
-        effect: 'deny',
-        workloads: ['spiffe://example.org/**'],
-      };
-      activate(WILDCARD, { ...deny, ...terms }, MINTER);
-      expect(await remove()).toMatchObject({ denyRules: [{ id: 'typed-only.a.b-2' }], gains: NONE });
+  it.each([{ typedOnly: true }, { rawSigning: true }])(
+    'adds no rule, and opens no key with %j',
+    async (settings) => {
+      hasKeys({ 'a/b': settings });
+      expect((await remove()).gains).toEqual(NONE);
+      expect(ruleIds()).toEqual([WILDCARD.id]);
     },
   );
 
-  it("protects a tenant's key from the tenant's wildcard, and leaves its file unchanged", async () => {
-    const tenant = { id: 'a', owners: ['spiffe://example.org/human/t'], workloads: [BILLING] };
-    const file = `--- # tenant a\nversion: 1\n${listOf([{ ...WILDCARD, id: 'a.signs' }])}`;
-    writeFileSync(POLICY, `version: 1\n${listOf([MINTER])}tenants: ${JSON.stringify([tenant])}\n${file}`);
-    expect((await remove()).gains).toEqual(NONE);
-    expect([allowsSign('a/b'), allowsSign('a/c')]).toEqual([false, true]);
-    expect(String(active()).endsWith(file)).toBe(true);
+  it('says that raw signing opens for a key that has made no typed signature', async () => {
+    hasKeys({ 'a/b': { typedOnly: true }, 'a/unused': {} });
+    activate(WILDCARD, { ...MINTER, keys: ['a/b', 'a/unused'] });
+    expect((await remove()).gains.lines).toEqual([
+      expect.stringMatching(/billing gains sign with a\/unused.*raw signing is no longer refused/),
+    ]);
   });
 
-  it('changes nothing if the keys cannot be listed', async () => {
-    const before = active();
-    cli.broker.answers.delete('ListKeyVersions');
-    expect((await run('workload remove minter')).code).not.toBe(0);
-    expect(active()).toEqual(before);
-  });
-
-  it('needs no staged rollout, and causes no warning or drift, even once the key is gone', async () => {
-    const before = readPolicyText(active());
-    await remove();
-    const after = readPolicyText(active());
-    const compared = diffPolicyTexts(before, after);
-    if (!compared.ok) throw new Error('a policy is invalid');
-    expect(anyGain(before, after, compared.diff)).toBeUndefined();
-    const known = { trustDomain: 'example.org', knownKeys: ['a/c'], knownWorkloads: [BILLING] };
-    expect(checkPolicy(active(), known).warnings).toEqual([]);
-    const drift = policyDrift({ policy: before, keys: ['a/b'] }, { policy: after, keys: ['a/b'] });
-    expect(drift.map(({ result }) => result)).toEqual(['pass', 'pass']);
+  it('says that raw signing may open if the role cannot list keys', async () => {
+    cli.broker.answers.set('ListKeyVersions', () => {
+      throw refusal('POLICY_DENIED', 'no', 'no role allows Admin.ListKeyVersions');
+    });
+    expect((await remove()).gains.lines).toEqual([
+      expect.stringContaining('unless the key has made a typed signature'),
+    ]);
   });
 
   it('completes the search among 3,000 rules', async () => {
@@ -169,7 +90,7 @@ describe("removing a key's last typed rule", () => {
       operations: [i % 2 === 0 ? 'sign' : 'sign-jwt'],
     }));
     activate(WILDCARD, MINTER, ...others);
-    expect(await remove()).toMatchObject({ denyRules: [{ keys: ['a/b'] }], gains: NONE });
+    expect((await remove()).gains).toEqual(NONE);
   });
 });
 
@@ -178,25 +99,48 @@ describe('after the removal', () => {
 
   it('repeating it changes nothing', async () => {
     const before = active();
-    expect(await remove()).toMatchObject({ rules: [], denyRules: [], gains: NONE });
+    expect(await remove()).toMatchObject({ rules: [], gains: NONE });
     expect(active()).toEqual(before);
   });
 
-  it('a typed workload can be added and removed again, with one deny rule throughout', async () => {
+  it('a typed workload can be added again, although a `sign` rule matches the key', async () => {
+    await succeed('workload add minter --key a/b --allow sign-jwt');
+    expect(ruleIds()).toEqual([WILDCARD.id, MINTER.id]);
+  });
+
+  it('`workload add` refuses a grant of sign', async () => {
+    expect(await run('workload add minter --key a/b --allow sign')).toMatchObject({
+      code: 1,
+      err: expect.stringContaining('a/b has made a typed signature'),
+    });
+    await succeed('workload add minter --key a/b --allow verify');
+  });
+});
+
+describe('a stored `typed-only` rule', () => {
+  beforeEach(() => {
+    hasKeys({ 'a/b': {} });
+    const workloads = ['spiffe://example.org/**'];
+    activate(WILDCARD, { ...MINTER, id: 'typed-only.a.b', effect: 'deny', workloads, operations: ['sign'] });
+  });
+
+  it('causes no error or warning, even once the key is gone', () => {
+    const known = { trustDomain: 'example.org', knownKeys: ['a/c'], knownWorkloads: [BILLING] };
+    expect(checkPolicy(active(), known)).toMatchObject({ issues: [], warnings: [] });
+  });
+
+  it('stays while a typed workload is added and removed', async () => {
     const before = active();
-    expect((await succeed('workload add minter --key a/b --allow sign-jwt')).gains.lines).toEqual([
-      `${MINTER.workloads[0]} gains sign-jwt with a/b, by ${MINTER.id}`,
-    ]);
-    await remove();
+    await succeed('workload add minter --key a/b --allow sign-jwt');
+    expect((await remove()).gains).toEqual(NONE);
     expect(active()).toEqual(before);
   });
 
-  it('`workload add` refuses a grant of sign that the deny rule would override', async () => {
+  it('makes `workload add` refuse a grant of sign', async () => {
     expect(await run('workload add minter --key a/b --allow sign')).toMatchObject({
       code: 1,
       err: expect.stringContaining('the rule typed-only.a.b denies sign with a/b'),
     });
-    await succeed('workload add minter --key a/b --allow verify');
   });
 });
 

@@ -1,7 +1,7 @@
 /** Implements `lastmile workload remove`. */
 
 import { compileLoadedPolicy } from '../../../../policy/decide/compile.ts';
-import { formatYaml, removeYamlItem } from '../../../../policy/source/edit.ts';
+import { removeYamlItem } from '../../../../policy/source/edit.ts';
 import type { ControlClient } from '../../../client/control-client.ts';
 import { lastmile } from '../../../common/command-hint.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
@@ -44,13 +44,10 @@ export async function removeWorkload(
   // Ending the renewal takes effect at once, so it must not precede the approval of a proposal.
   if (renews && !dryRun && !proposal) await endRenewal(instance, spiffeId);
   const rules = own.map(({ id }) => id);
-  const { gains, denyRules, rawSigningKeys } = change;
-  const denial = ['stays off, by', ...formatYaml(denyRules).trimEnd().split('\n')];
+  const { gains } = change;
   const text = fields([
     ['identity', spiffeId],
     [dryRun || isPending ? 'rules to remove' : 'removed rules', rules.join(', ') || 'none'],
-    ['raw signing', denyRules.length > 0 ? denial : undefined],
-    ['not denied', rawSigningKeys.map((key) => `sign with ${key}, which already allows raw signing`)],
     gainsField(gains),
     ['renewal', renewalText(renews, proposal)],
     ['kept', `its keys and credentials; if you add ${name} again, its old credentials work again`],
@@ -63,8 +60,6 @@ export async function removeWorkload(
       spiffeId,
       rules,
       remainingRules,
-      denyRules,
-      rawSigningKeys,
       gains,
       changed,
       dryRun,

@@ -42,7 +42,7 @@ export function addWorkloadCommands(program: Command, context: CliContext): void
   });
   declare('remove', {
     description:
-      'Remove the rules that `workload add` wrote. If a key loses its last typed signing rule, denies `sign` for it, unless it allows raw signing. Keeps the keys, and lists any other rule that still matches the workload. Under `governance` or in a cluster, proposes the change. For operators.',
+      'Remove the rules that `workload add` wrote. Keeps the keys, and lists any other rule that still matches the workload. Under `governance` or in a cluster, proposes the change. For operators.',
     arguments: { '<name>': { help: 'name of the workload', parse: workloadName } },
     options: DRY_RUN,
     examples: ['lastmile workload remove orders'],

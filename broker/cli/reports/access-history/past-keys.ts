@@ -7,11 +7,12 @@ import {
   type Operation,
   operationsReturning,
   PURPOSE_OF,
+  TYPED_OPERATIONS,
 } from '../../../../policy/operations.ts';
 import type { KeyAbility } from '../../../../policy/review/permissions.ts';
 import { STATE_USES } from '../../../keys/key-state.ts';
 import { someOf } from '../../shared/screen.ts';
-import { byTime, entriesOf, type Logs, listOf } from '../log-records.ts';
+import { byTime, countsOf, entriesOf, type Logs, listOf } from '../log-records.ts';
 import { type Evidence, type Unknown, unknown } from './evidence.ts';
 
 interface Settings {
@@ -20,6 +21,8 @@ interface Settings {
   readonly decryptOnly?: boolean;
   readonly rawSigning?: boolean;
 }
+
+type Ability = Omit<KeyAbility, 'typedOnly'>;
 
 interface VersionChange extends Settings {
   readonly key: string;
@@ -49,7 +52,7 @@ export async function abilitiesAt(
   const changes = Map.groupBy(await versionChanges(logs, onlyKey), ({ key }) => key);
   const present = Map.groupBy(today, ({ key }) => key);
   const keys = onlyKey === undefined ? new Set([...present.keys(), ...changes.keys()]) : [onlyKey];
-  const abilities: KeyAbility[] = [];
+  const abilities: Ability[] = [];
   const uncertain: string[] = [];
   for (const key of keys) {
     const own = changes.get(key) ?? [];
@@ -65,10 +68,17 @@ export async function abilitiesAt(
     abilities.push(...abilitiesOf(key, versions ?? [ANY_USE], algorithms));
   }
   const message = `the logs that were read do not show which versions of these keys were usable, so they are shown as usable: ${someOf(uncertain, 10)}`;
+  const typed = await typedKeysAt(logs, evidence.at, onlyKey);
   return {
-    abilities,
+    abilities: abilities.map((one) => ({ ...one, typedOnly: typed.has(one.key) })),
     unknowns: uncertain.length === 0 ? [] : [unknown('keys', message, evidence.earlierGaps)],
   };
+}
+
+/** A key whose typed signatures the logs lack is shown as open to raw signing, so that a review omits nobody. */
+async function typedKeysAt(logs: Logs, until: string, key: string | undefined): Promise<Set<string>> {
+  const signatures = { kind: 'key-use', operation: TYPED_OPERATIONS, performed: 'yes', key, until };
+  return new Set((await countsOf(logs, signatures, 'key')).map((group) => group.key));
 }
 
 async function versionChanges(logs: Logs, onlyKey: string | undefined): Promise<VersionChange[]> {
@@ -104,7 +114,7 @@ function versionsAt(changes: readonly VersionChange[], { at, wholeSince }: Evide
 }
 
 /** A key whose algorithms are not known may have had any. */
-function abilitiesOf(key: string, versions: readonly Settings[], known: ReadonlySet<string>): KeyAbility[] {
+function abilitiesOf(key: string, versions: readonly Settings[], known: ReadonlySet<string>): Ability[] {
   return OPERATIONS.flatMap((operation) => {
     const algorithms = OPERATION_ALGORITHMS[operation].filter((name) => known.size === 0 || known.has(name));
     const able = versions.filter((version) => canPerform(version, operation, algorithms));

@@ -2,7 +2,7 @@
 
 import type { Command } from 'commander';
 import type { LoadedPolicy } from '../../../../../policy/load/load.ts';
-import { OPERATION_ALGORITHMS, OPERATIONS } from '../../../../../policy/operations.ts';
+import { OPERATION_ALGORITHMS, OPERATIONS, TYPED_OPERATIONS } from '../../../../../policy/operations.ts';
 import { AccessModel } from '../../../../../policy/review/access-model.ts';
 import { reviewAccess, type SeenAccess, type Usage } from '../../../../../policy/review/access-review.ts';
 import type { KeyAbility, Permission, Permissions } from '../../../../../policy/review/permissions.ts';
@@ -280,11 +280,14 @@ async function inferredAbilities(log: LogQueries): Promise<KeyAbility[]> {
   return [...Map.groupBy(groups, ({ values: [key = ''] }) => key)].flatMap(([key, own]) => {
     const named = own.flatMap(({ values: [, algorithm] }) => algorithm || []);
     const rawSigning = own.some(({ values: [, , operation] }) => operation === 'sign');
+    const typedOnly = own.some(({ values: [, , operation] }) =>
+      TYPED_OPERATIONS.some((one) => one === operation),
+    );
     return OPERATIONS.map((operation) => {
       const algorithms = OPERATION_ALGORITHMS[operation].filter(
         (name) => named.length === 0 || named.includes(name),
       );
-      return { key, operation, algorithms, rawSigning };
+      return { key, operation, algorithms, rawSigning, typedOnly };
     });
   });
 }

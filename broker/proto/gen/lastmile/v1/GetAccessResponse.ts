@@ -6,6 +6,7 @@ export interface _lastmile_v1_GetAccessResponse_Ability {
   'operation'?: (string);
   'algorithms'?: (string)[];
   'rawSigning'?: (boolean);
+  'typedOnly'?: (boolean);
 }
 
 export interface _lastmile_v1_GetAccessResponse_Ability__Output {
@@ -13,6 +14,7 @@ export interface _lastmile_v1_GetAccessResponse_Ability__Output {
   'operation': (string);
   'algorithms': (string)[];
   'rawSigning': (boolean);
+  'typedOnly': (boolean);
 }
 
 export interface _lastmile_v1_GetAccessResponse_Frozen {

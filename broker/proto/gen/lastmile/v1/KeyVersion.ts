@@ -32,6 +32,7 @@ export interface KeyVersion {
   'retired'?: (boolean);
   'destroyPostponed'?: (string);
   'destroyHeld'?: (string);
+  'typedOnly'?: (boolean);
 }
 
 export interface KeyVersion__Output {
@@ -63,4 +64,5 @@ export interface KeyVersion__Output {
   'retired': (boolean);
   'destroyPostponed': (string);
   'destroyHeld': (string);
+  'typedOnly': (boolean);
 }
