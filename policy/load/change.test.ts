@@ -1,6 +1,8 @@
 import { describe, expect, it } from 'vitest';
+import { issuesOf } from '../source/finding.ts';
 import { withTenantFile } from '../tenants/parts.ts';
 import { readActivePolicy, readPolicyChange } from './change.ts';
+import { reachesFurther } from './finding-reach.ts';
 import { loadPolicy, type PolicyOptions } from './load.ts';
 
 const id = (path: string) => `spiffe://example.org/${path}`;
@@ -84,6 +86,30 @@ describe('a change of a policy with a finding', () => {
     expect(refusals(outdated, active, options)).toEqual([]);
     expect(refusals(outdated, outdated, options)).toHaveLength(1);
   });
+});
+
+it.each([
+  ['a key that the other rule does not match', ['app/a', 'else'], false],
+  ['a key that both rules match', ['app/a', 'app/b'], true],
+])('a finding between two rules reaches further if one gains %s: %j, %s', (_name, keys, expected) => {
+  const rules = (own: string[]) => {
+    const deny = rule('d', { effect: 'deny', keys: ['app/**'], workloads: [id('a')] });
+    const loaded = loadPolicy(file([deny, rule('a', { keys: own })]), { isInForce: true });
+    return new Map(loaded.rules.map((one) => [one.id, one]));
+  };
+  const finding = { id: ['kind', 'd', 'a'], issue: { line: 1, column: 1, path: '', message: '' } };
+  expect(reachesFurther(finding, rules(['app/a']), rules(keys))).toBe(expected);
+});
+
+it('lists findings with one place and message once', () => {
+  const finding = (kind: string, line: number) => ({
+    id: [kind],
+    issue: { line, column: 1, path: '', message: 'edit' },
+  });
+  expect(issuesOf([finding('a', 1), finding('b', 1), finding('c', 2)])).toMatchObject([
+    { line: 1 },
+    { line: 2 },
+  ]);
 });
 
 describe('with tenants', () => {

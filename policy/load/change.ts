@@ -1,11 +1,11 @@
 /** Loads a policy as the replacement of the active one. Every path that changes a policy decides here. */
 
-import type { Finding } from '../source/finding.ts';
+import { type Finding, issuesOf } from '../source/finding.ts';
 import { Report } from '../source/report.ts';
 import type { SourceIssue } from '../source/source-issue.ts';
 import { type ComposedPolicy, composePolicy, tenantFileName } from '../tenants/compose.ts';
 import { splitPolicy } from '../tenants/parts.ts';
-import { allowRulesById, reachesFurther } from './finding-reach.ts';
+import { reachesFurther } from './finding-reach.ts';
 import {
   type LoadedPolicy,
   loadWithFindings,
@@ -38,8 +38,6 @@ export interface ActivePolicy extends PolicyText {
 
 interface LoadedChange extends PolicyText {
   readonly composed: ComposedPolicy;
-  /** True if the only issues come from the comparison with the active policy. */
-  readonly isRefusedAsChange?: true;
 }
 
 const PLATFORM = '';
@@ -73,7 +71,7 @@ export function readPolicyChange(
   if (after.loaded.issues.length > 0) return { ...after, composed };
   const issues = changeRefusals(active, { ...after, bytes, composed }, options);
   if (issues.length === 0) return { ...after, composed };
-  return { ...after, composed, loaded: refusedPolicy(issues), isRefusedAsChange: true };
+  return { ...after, composed, loaded: refusedPolicy(issues) };
 }
 
 /** Returns why `after` may not replace `before`. Both must be valid apart from their findings. */
@@ -90,26 +88,28 @@ export function changeRefusals(
   const changedNames = new Set(
     [...changedFiles].map((id) => (id === PLATFORM ? options.file : tenantFileName(options, id))),
   );
-  const added = addedFindings(before.loaded, after.loaded).filter(({ file }) => changedNames.has(file));
+  const added = issuesOf(addedFindings(before.loaded, after.loaded)).filter(({ file }) =>
+    changedNames.has(file),
+  );
   return [...report.issues, ...added];
 }
 
 /** Returns the findings of `after` that `before` lacks, has less often, or has for fewer requests. */
-function addedFindings(before: LoadedPolicy, after: LoadedPolicy): SourceIssue[] {
+function addedFindings(before: LoadedPolicy, after: LoadedPolicy): Finding[] {
   if (after.tolerated.length === 0) return [];
   const left = new Map<string, number>();
   for (const key of before.tolerated.map(keyOf)) left.set(key, (left.get(key) ?? 0) + 1);
-  const oldRules = allowRulesById(before.rules);
-  const newRules = allowRulesById(after.rules);
+  const oldRules = new Map(before.rules.map((rule) => [rule.id, rule]));
+  const newRules = new Map(after.rules.map((rule) => [rule.id, rule]));
   return after.tolerated.flatMap((finding) => {
     const { issue } = finding;
     const key = keyOf(finding);
     const count = left.get(key) ?? 0;
-    if (count === 0) return [issue];
+    if (count === 0) return [finding];
     if (KINDS_WITH_CHANGE_CHECK.has(finding.id[0])) return [];
     left.set(key, count - 1);
     if (!reachesFurther(finding, oldRules, newRules)) return [];
-    return [{ ...issue, message: `${issue.message} (${FURTHER})` }];
+    return [{ ...finding, issue: { ...issue, message: `${issue.message} (${FURTHER})` } }];
   });
 }
 

@@ -6,28 +6,13 @@ import type { LoadedRule } from './load-rule.ts';
 
 type RulesById = ReadonlyMap<string, LoadedRule>;
 
-/** A wider deny rule allows nothing more, so only allow rules count. */
-export function allowRulesById(rules: readonly LoadedRule[]): RulesById {
-  return new Map(rules.filter(({ effect }) => effect === 'allow').map((rule) => [rule.id, rule]));
-}
-
-/** True if the allow rules that the finding names may share a workload, key or operation that they did not before. */
+/** True if an allow rule that the finding names has gained a workload or a key that its other rule, if any, may match. */
 export function reachesFurther({ id }: Finding, before: RulesById, after: RulesById): boolean {
   // A finding names at most two rules. What follows them, such as a term's name, may equal a rule's id by chance.
   const names = id.slice(1, 3).filter((name) => before.has(name) && after.has(name));
   const old = names.flatMap((name) => before.get(name) ?? []);
   const next = names.flatMap((name) => after.get(name) ?? []);
-  return (
-    sharesNewOperation(old, next) || sharesNewName('keys', old, next) || sharesNewName('workloads', old, next)
-  );
-}
-
-function sharesNewOperation(old: readonly LoadedRule[], next: readonly LoadedRule[]): boolean {
-  return (next[0]?.operations ?? []).some((operation) => {
-    const isShared = (rules: readonly LoadedRule[]) =>
-      rules.every((one) => one.operations.includes(operation));
-    return isShared(next) && !isShared(old);
-  });
+  return sharesNewName('keys', old, next) || sharesNewName('workloads', old, next);
 }
 
 function sharesNewName(
@@ -36,6 +21,8 @@ function sharesNewName(
   next: readonly LoadedRule[],
 ): boolean {
   return next.some((rule, i) => {
+    // A wider deny rule allows nothing more.
+    if (rule.effect === 'deny') return false;
     const earlier = old[i]?.[field] ?? [];
     const texts = new Set(earlier.map(({ text }) => text));
     const wasCovered = (one: Pattern) =>

@@ -11,7 +11,7 @@ import { type Pattern, parseSpiffeIdPattern } from '../rule/pattern.ts';
 import { MAX_CLOCK_UNCERTAINTY_MS } from '../rule/windows.ts';
 import type { PolicyDocument } from '../schema/schema.ts';
 import { roleMethodMatches } from '../schema/vocabulary.ts';
-import { type Finding, withLikelyCauses } from '../source/finding.ts';
+import { type Finding, issuesOf, withLikelyCauses } from '../source/finding.ts';
 import { Report } from '../source/report.ts';
 import type { YamlPath } from '../source/source.ts';
 import { quoteSource, type SourceIssue } from '../source/source-issue.ts';
@@ -105,7 +105,7 @@ export function loadPolicy(bytes: Uint8Array, options: PolicyOptions = {}): Load
 export function loadComposed(composed: ComposedPolicy, options: PolicyOptions = {}): LoadedPolicy {
   const loaded = loadWithFindings(composed, options);
   if (options.isInForce === true || loaded.tolerated.length === 0) return loaded;
-  return refusedPolicy(loaded.tolerated.map(({ issue }) => issue));
+  return refusedPolicy(issuesOf(loaded.tolerated));
 }
 
 export function refusedPolicy(issues: readonly SourceIssue[]): LoadedPolicy {

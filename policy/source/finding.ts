@@ -32,3 +32,18 @@ export function withLikelyCauses(
     .filter(({ file, line }) => lines.has(`${file}:${line}`));
   return [...causes, ...issues];
 }
+
+/** One edit can end many findings, which then have the same place and message. Keeps the first of each. */
+export function distinctFindings(findings: readonly Finding[]): Finding[] {
+  const seen = new Set<string>();
+  return findings.filter(({ issue: { file, line, column, message } }) => {
+    const key = `${file}:${line}:${column}:${message}`;
+    const isFirst = !seen.has(key);
+    seen.add(key);
+    return isFirst;
+  });
+}
+
+export function issuesOf(findings: readonly Finding[]): SourceIssue[] {
+  return distinctFindings(findings).map(({ issue }) => issue);
+}

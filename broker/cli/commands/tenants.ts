@@ -209,11 +209,7 @@ function addCompose(tenants: Command, context: CliContext): void {
             { now },
           );
           if (issues.length > 0) throw new PolicyError(issues);
-          warnOfFindings(
-            context,
-            flags.out ?? file,
-            tolerated.map(({ issue }) => issue),
-          );
+          warnOfFindings(context, flags.out ?? file, tolerated);
         } catch (cause) {
           if (!(cause instanceof PolicyError)) throw cause;
           throw new CliError(EXIT.failed, `the policy is invalid:\n${cause.message}`, { cause });

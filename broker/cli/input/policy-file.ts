@@ -9,7 +9,8 @@ import {
   MAX_POLICY_BYTES,
   type PolicyOptions,
 } from '../../../policy/load/load.ts';
-import { formatSourceIssue, PolicyError, type SourceIssue } from '../../../policy/source/source-issue.ts';
+import { type Finding, issuesOf } from '../../../policy/source/finding.ts';
+import { formatSourceIssue, PolicyError } from '../../../policy/source/source-issue.ts';
 import { lastmile } from '../../common/command-hint.ts';
 import { CliError, EXIT } from '../../common/errors/cli-error.ts';
 import type { CliContext } from '../shared/context.ts';
@@ -29,15 +30,12 @@ export async function readPolicyToJudge(
 ): Promise<ReturnType<typeof loadedPolicy>> {
   const bytes = await readFileBytes(context, file, MAX_POLICY_BYTES);
   const read = loadedPolicy(bytes, { file, administrators, isInForce: true });
-  warnOfFindings(
-    context,
-    file,
-    read.loaded.tolerated.map(({ issue }) => issue),
-  );
+  warnOfFindings(context, file, read.loaded.tolerated);
   return read;
 }
 
-export function warnOfFindings(context: CliContext, file: string, findings: readonly SourceIssue[]): void {
+export function warnOfFindings(context: CliContext, file: string, tolerated: readonly Finding[]): void {
+  const findings = issuesOf(tolerated);
   const [first] = findings;
   if (first === undefined) return;
   const more = `; ${lastmile`policy check ${file}`} prints all ${findings.length}`;

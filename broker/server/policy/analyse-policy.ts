@@ -25,7 +25,7 @@ export async function analysePolicy(policy: PolicyToRead): Promise<PolicyReadRes
   const readActive = (text: Uint8Array) => readActivePolicy(text, { ...options, knownWorkloads: undefined });
   const active = before && readActive(before);
   const baseline = policy.wasActive ? readActive(bytes) : active;
-  const { composed, isRefusedAsChange, ...text } = readPolicyChange(bytes, baseline, options);
+  const { composed, ...text } = readPolicyChange(bytes, baseline, options);
   const { loaded } = text;
   const profiles =
     loaded.issues.length > 0
@@ -38,7 +38,7 @@ export async function analysePolicy(policy: PolicyToRead): Promise<PolicyReadRes
     warnings: [...loaded.warnings, ...profiles.warnings],
   });
   if (issues.length > 0 || active === undefined || policy.skipsDiff) {
-    return { ...checked, ...NOT_COMPARED, isRefusedAsChange };
+    return { ...checked, ...NOT_COMPARED };
   }
   return { ...checked, ...compared(active, text, asksForGain, options.now) };
 }

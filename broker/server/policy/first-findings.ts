@@ -1,6 +1,7 @@
 /** Bounds the findings that a broker keeps and shows. They are compared before that, all of them. */
 
 import type { LoadedPolicy } from '../../../policy/load/load.ts';
+import { distinctFindings } from '../../../policy/source/finding.ts';
 import type { SourceIssue } from '../../../policy/source/source-issue.ts';
 
 export const MAX_SHOWN_FINDINGS = 200;
@@ -18,9 +19,10 @@ export interface ToleratedFindings {
 
 /** Each file has its own maximum, so that the platform's findings cannot hide a tenant's from that tenant. */
 export function withFirstFindings(loaded: LoadedPolicy): WithFirstFindings {
-  const byFile = Map.groupBy(loaded.tolerated, ({ issue }) => issue.file);
+  const distinct = distinctFindings(loaded.tolerated);
+  const byFile = Map.groupBy(distinct, ({ issue }) => issue.file);
   const tolerated = [...byFile.values()].flatMap((own) => own.slice(0, MAX_SHOWN_FINDINGS));
-  return { loaded: { ...loaded, tolerated }, omittedFindings: loaded.tolerated.length - tolerated.length };
+  return { loaded: { ...loaded, tolerated }, omittedFindings: distinct.length - tolerated.length };
 }
 
 export function toleratedBy({ loaded, omittedFindings = 0 }: WithFirstFindings): ToleratedFindings {

@@ -178,13 +178,11 @@ export class PolicyHolder {
     const handedOver = compiled && last && (await history.read(last.hash));
     // No requests are being served yet, so compile on the main thread.
     const bytes = shared?.bytes ?? governed ?? handedOver ?? (await fileUnlessHeld(options, last?.hash));
-    const offered =
-      compiled?.policy.hash === policyHash(bytes) ? compiled : compileActivePolicy(bytes, names);
-    const { kept, differences = [] } = await checkAtStart(options, bytes, last?.hash);
-    const chosen = kept === undefined ? offered : compileActivePolicy(kept, names);
+    const chosen = compiled?.policy.hash === policyHash(bytes) ? compiled : compileActivePolicy(bytes, names);
+    const { differences = [] } = await checkAtStart(options, bytes, last?.hash);
     const { policy } = chosen;
     await loadPolicyCode(policy);
-    await history.keep(kept ?? bytes);
+    await history.keep(bytes);
     const holder = new PolicyHolder(options, chosen);
     holder.#recorded = last;
     holder.#edits = await readAnnouncedEdits(options.audit.reader);
@@ -193,7 +191,7 @@ export class PolicyHolder {
       const note = shared?.note ?? { differences, by: '' };
       await holder.#record({ ...note, before: last?.hash ?? '', policy });
     }
-    const mayDiffer = (governed ?? kept) !== undefined || holder.isHeld;
+    const mayDiffer = governed !== undefined || holder.isHeld;
     if (shared === undefined && mayDiffer) await holder.#checkFile();
     return holder;
   }
@@ -824,16 +822,12 @@ export class PolicyHolder {
   }
 }
 
-/**
- * Checks a file that is not the last active policy. If only the comparison with that policy refuses it, `kept` is the
- * text to serve instead: an older release would have accepted the file, and an upgrade must stop no service.
- * @throws PolicyError
- */
+/** Checks a policy file as a change of the last active policy, if it is one. @throws PolicyError */
 async function checkAtStart(
   options: PolicyHolderOptions,
   bytes: Uint8Array,
   last: string | undefined,
-): Promise<{ readonly differences?: readonly string[]; readonly kept?: Uint8Array }> {
+): Promise<{ readonly differences?: readonly string[] }> {
   if (options.shared !== undefined || last === policyHash(bytes)) return {};
   if (last === undefined) {
     const { loaded, composed } = readPolicyChange(bytes, undefined, loadOptions(options));
@@ -844,7 +838,6 @@ async function checkAtStart(
   const stored = await options.history.read(last);
   const reading = await (options.readPolicy ?? readPolicy)(changeToRead(options, bytes, stored, last));
   if (reading.loaded.issues.length === 0) return { differences: reading.differences };
-  if (reading.isRefusedAsChange && stored !== undefined) return { kept: stored };
   throw new PolicyError(reading.loaded.issues);
 }
 

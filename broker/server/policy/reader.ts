@@ -30,8 +30,6 @@ export interface PolicyToRead {
 }
 
 export interface PolicyReadResult extends WithFirstFindings {
-  /** True if the only issues come from comparing it with `before`. */
-  readonly isRefusedAsChange?: boolean | undefined;
   /** True if the previous policy could be parsed, so that `differences` describes the change. */
   readonly isCompared: boolean;
   /** Human-readable lines. Empty if there is no previous policy. */

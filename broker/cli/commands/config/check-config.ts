@@ -2,6 +2,7 @@
 
 import { createPrivateKey, X509Certificate } from 'node:crypto';
 import { loadPolicy } from '../../../../policy/load/load.ts';
+import { issuesOf } from '../../../../policy/source/finding.ts';
 import { MAX_ISSUES } from '../../../../policy/source/report.ts';
 import { formatSourceIssue, PolicyError, type SourceIssue } from '../../../../policy/source/source-issue.ts';
 import { warningsOf } from '../../../common/alarms/alarm.ts';
@@ -130,14 +131,15 @@ async function checkFile(
   }
 }
 
-/** Findings only warn: whether the active policy has them or not, they stop no broker that has one. */
+/** Findings only warn, because this check cannot tell whether the active policy has them too. */
 async function checkPolicyFile(file: string, config: LastmileConfig): Promise<readonly string[]> {
   const { administrators, trustDomain, peopleCa } = config;
   const options = { file, administrators, trustDomain, peoplePrefix: peopleCa?.prefix, isInForce: true };
   const { issues, tolerated } = loadPolicy(await readPolicyFile(file), options);
   if (issues.length > 0) throw new PolicyError(issues);
-  const first = tolerated.slice(0, MAX_ISSUES).map(({ issue }) => formatSourceIssue(issue));
-  const rest = tolerated.length - first.length;
+  const findings = issuesOf(tolerated);
+  const first = findings.slice(0, MAX_ISSUES).map(formatSourceIssue);
+  const rest = findings.length - first.length;
   return rest === 0 ? first : [...first, `and ${rest} more, which ${lastmile`policy check ${file}`} prints`];
 }
 

@@ -68,11 +68,7 @@ async function writeTrust(context: CliContext, file: string, flags: Flags): Prom
   const composed = composePolicy(bytes, { file }, MAX_POLICY_BYTES);
   const loaded = loadComposed(composed, { isInForce: true });
   requireValid(loaded);
-  warnOfFindings(
-    context,
-    file,
-    loaded.tolerated.map(({ issue }) => issue),
-  );
+  warnOfFindings(context, file, loaded.tolerated);
   if (!composed.ok) throw new Error('a policy that cannot be parsed has no issues');
   const rules = selectRules(context, loaded, flags);
   const document: TrustDocument = {
