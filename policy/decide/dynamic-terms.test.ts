@@ -375,7 +375,7 @@ it("the list of operations that a workload may use on a key ignores the rules' e
   const set = policySet(
     `{id: a, ${OK}, not-after: "2020-01-01T00:00:00Z"}`,
     `{id: b, ${JWT}, when: 'false'}`,
-    `{id: no, effect: deny, ${OK}, when: 'true'}`,
+    `{id: no, effect: deny, ${OK}, except-operations: [sign-jwt], when: 'true'}`,
   );
   expect(set.usableOperations(W, 'k')).toEqual(['sign', 'sign-jwt']);
   expect(policySet(`{id: a, ${OK}}`, `{id: no, effect: deny, ${OK}}`).usableOperations(W, 'k')).toEqual([]);

@@ -29,7 +29,8 @@ test('re-encrypting a raw ciphertext needs both decrypt-raw and re-encrypt', () 
 test.each(['decrypt', 'decrypt-raw', 're-encrypt'])(
   'a deny rule for %s denies the migration',
   (operation) => {
-    const deny = `{id: never, effect: deny, ${base(operation)}, when: 'request.operation == "${operation}"'}`;
+    const except = operation === 'decrypt-raw' ? 'except-operations: [re-encrypt],' : '';
+    const deny = `{id: never, effect: deny, ${base(operation)}, ${except} when: 'request.operation == "${operation}"'}`;
     expect(migrate(both(), deny)).toMatchObject({ effect: 'deny', rule: 'never' });
   },
 );

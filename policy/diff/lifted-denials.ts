@@ -2,15 +2,13 @@
 
 import { implies } from '../condition/implication.ts';
 import { canonical } from '../names/canonical.ts';
-import { areWindowsWithin } from '../rule/window-sets.ts';
+import { ALWAYS_OPEN, isOpenThroughout } from '../rule/schedule-cover.ts';
 import type { Schedule } from '../rule/windows.ts';
 import { networkSetOf } from '../terms/networks.ts';
 import type { ResolvedRule } from './compared-rules.ts';
 import { widenings } from './direction.ts';
 import { READ_BY_CONDITION, type RuleTerms } from './directions.ts';
 import type { SearchBudget } from './search-budget.ts';
-
-const ALWAYS: Schedule = { windows: [], notBefore: undefined, notAfter: undefined };
 
 /**
  * Returns the old rules for which no new rules with the same or wider conditions are open throughout. All rules must match the
@@ -65,7 +63,7 @@ function coversNetworks(wide: readonly string[] | undefined, narrow: readonly st
 }
 
 function scheduleOf({ rule }: ResolvedRule): Schedule {
-  return rule.dynamic?.schedule ?? ALWAYS;
+  return rule.dynamic?.schedule ?? ALWAYS_OPEN;
 }
 
 function settingsReadBy({ terms }: ResolvedRule): RuleTerms['readByCondition'] {
@@ -74,22 +72,4 @@ function settingsReadBy({ terms }: ResolvedRule): RuleTerms['readByCondition'] {
 
 function readsSameSettings(old: ResolvedRule, next: ResolvedRule): boolean {
   return widenings(READ_BY_CONDITION, settingsReadBy(old), settingsReadBy(next)).length === 0;
-}
-
-/** True only if one of `schedules` is open whenever `wanted` is. */
-function isOpenThroughout(schedules: readonly Schedule[], wanted: Schedule): boolean {
-  const lasting = schedules.filter((one) => lastsThrough(one, wanted));
-  if (lasting.some(({ windows }) => windows.length === 0)) return true;
-  if (lasting.length === 0 || wanted.windows.length === 0) return false;
-  return areWindowsWithin(
-    wanted.windows,
-    lasting.flatMap(({ windows }) => windows),
-  );
-}
-
-function lastsThrough(outer: Schedule, inner: Schedule): boolean {
-  if ((outer.notBefore ?? Number.NEGATIVE_INFINITY) > (inner.notBefore ?? Number.NEGATIVE_INFINITY)) {
-    return false;
-  }
-  return (outer.notAfter ?? Number.POSITIVE_INFINITY) >= (inner.notAfter ?? Number.POSITIVE_INFINITY);
 }

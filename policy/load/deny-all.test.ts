@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest';
-import { file, load, refusals, warnings } from '../../test/fakes/approvals/quorum-policy.ts';
+import { file, refusals, warnings } from '../../test/fakes/approvals/quorum-policy.ts';
 import { id, ruleOf, withTenants } from '../../test/fakes/policy/tenant-policy.ts';
 import { compilePolicy } from '../decide/compile.ts';
 import { anyGain } from '../diff/any-gain.ts';
@@ -16,7 +16,6 @@ const deny = (operations, more = {}) => allow(operations, { id: 'shop.stop', eff
 const compile = (...rules) => compilePolicy(file({ rules }), { hash: '' });
 const query = (operation, key = 'shop/k') => ({ spiffeId: id('shop/api'), key, operation, algorithm: '' });
 const USES = allow(['encrypt', 'generate-data-key'], { keys: ['shop/*'] });
-const on = (days) => ({ windows: [{ days, zone: 'UTC' }] });
 
 describe('`operations: [all]`', () => {
   it.each(WITH_KEY)('denies %s', (operation) => {
@@ -84,47 +83,11 @@ describe('`operations: [all]`', () => {
     [['all'], ['encrypt'], true, 'gains generate-data-key'],
     [['all'], WITH_KEY, true, 'drops "all"'],
   ])('from %j to %j is permissive: %s', (old, next, isPermissive, line) => {
-    const [before, after] = [old, next].map((names) => readPolicyText(file({ rules: [USES, deny(names)] })));
+    const [before, after] = [old, next].map((names) =>
+      readPolicyText(file({ rules: [USES, deny(names)] }), { isInForce: true }),
+    );
     const { diff } = diffPolicyTexts(before, after);
     expect(anyGain(before, after, diff) !== undefined).toBe(isPermissive);
     expect(diffLines(diff, String).join('\n')).toContain(line);
-  });
-});
-
-describe('a rule that denies `encrypt`', () => {
-  const ENCRYPT = deny(['encrypt']);
-  const dataKeys = (more) => deny(['generate-data-key'], { id: 'second', ...more });
-
-  it.each([
-    ['allows', [USES, ENCRYPT]],
-    ['allows', [USES, ENCRYPT, dataKeys({ keys: ['shop/other'] })]],
-    ['may allow', [USES, ENCRYPT, dataKeys(on('mon'))]],
-    ['may allow', [USES, deny(['encrypt'], { when: 'request.bytes > 5' })]],
-  ])('gets a warning that another %s data keys', (verb, rules) => {
-    expect(warnings(file({ rules }))).toEqual([
-      expect.stringContaining(`\`shop.uses\` ${verb} the same caller \`generate-data-key\``),
-    ]);
-  });
-
-  it.each([
-    ['it also names data keys', [USES, deny(['encrypt', 'generate-data-key'])]],
-    ['it covers all operations', [USES, deny(['all'])]],
-    ['a second rule denies them', [USES, ENCRYPT, dataKeys({})]],
-    [
-      'a second rule denies them at the same times',
-      [USES, deny(['encrypt'], on('mon')), dataKeys(on('mon'))],
-    ],
-    ['only another caller has them', [{ ...USES, workloads: [id('shop/other')] }, ENCRYPT]],
-    ['they are allowed at other times', [{ ...USES, ...on('tue') }, deny(['encrypt'], on('mon'))]],
-    ['it denies `sign` beside typed signing instead', [allow(['sign-jwt']), deny(['sign'])]],
-  ])('gets none if %s', (_, rules) => {
-    expect(warnings(file({ rules }))).toEqual([]);
-  });
-
-  it("names no rule of the platform in a tenant's warning", () => {
-    const platform = { rules: [{ ...USES, id: 'everywhere', keys: ['**'] }] };
-    expect(load(withTenants({ platform, shop: { rules: [ENCRYPT] } })).warnings).toMatchObject([
-      { file: 'p.yaml#shop', message: expect.stringContaining('but another rule allows') },
-    ]);
   });
 });

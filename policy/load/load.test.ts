@@ -39,7 +39,7 @@ rules:
     limits: [{ max: 5, per: 1s, by: workload, burst: 2 }, { max: 100, per: 1d, by: key }, { max: 10000, per: life, by: rule }]
   - { id: guarded, ${JWT}, guards: [{ monotonic: request.jwt.seq }] }
   - { id: trial, ${OK}, mode: observe, until: "2026-12-01T00:00:00Z", when: 'request.bytes < 10' }
-  - { id: no, effect: deny, ${OK}, windows: [{ zone: UTC }], when: 'connection.peerAddress == ""' }
+  - { id: no, effect: deny, ${OK}, except-operations: [sign-jwt, sign-certificate, sign-dsse], windows: [{ zone: UTC }], when: 'connection.peerAddress == ""' }
 `;
   expect(refusals(text, { now: NOW })).toBe('');
   const loaded = loadPolicy(policyBytes(text), { now: NOW });

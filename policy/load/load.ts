@@ -23,13 +23,13 @@ import { loadDates } from '../terms/load-schedule.ts';
 import type { RuleContext } from '../terms/term.ts';
 import { groupsField } from '../terms/written-seats.ts';
 import { checkAlternatives } from './check-alternatives.ts';
+import { checkDenials } from './check-denials.ts';
 import { checkGuessLimits } from './check-guess-limits.ts';
 import { checkRunClaims } from './check-run-claims.ts';
 import { RuleCompactor } from './compact-rules.ts';
 import { warnOfUnguardedMethods } from './lifecycle-guards.ts';
 import { loadLimitUsers } from './limit-users.ts';
 import { warnOfAlternatives } from './lint-alternatives.ts';
-import { warnOfOpenDataKeys } from './lint-data-keys.ts';
 import { type KnownNames, lintRules } from './lint-rules.ts';
 import { type LoadedKeyTerms, loadKeyTerms } from './load-keys.ts';
 import { loadProfile } from './load-profile.ts';
@@ -208,7 +208,7 @@ export function loadWithFindings(composed: ComposedPolicy, options: PolicyOption
   const overlaps = new TermOverlaps(rules, options.now);
   lintRules(rules, { ...options, report, overlaps });
   warnOfAlternatives(rules, tenantOf, overlaps, report);
-  warnOfOpenDataKeys(rules, tenantOf, overlaps, report);
+  checkDenials(rules, tenants, options.now, report);
   return {
     issues: [],
     warnings: report.warnings,

@@ -136,7 +136,9 @@ describe("a tenant's policy file", () => {
         '',
       );
     expect(authority({})).toContain('own.signs');
-    expect(authority(shopRule({ effect: 'deny', workloads: [id('**')] }))).toBe(authority({}));
+    expect(authority(shopRule({ effect: 'deny', workloads: [id('**')], operations: ['all'] }))).toBe(
+      authority({}),
+    );
   });
 
   it('may enrol an approver key that the platform or another tenant also enrols, but not for two of its own approvers', () => {

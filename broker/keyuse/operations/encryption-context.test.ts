@@ -133,7 +133,7 @@ describe("a raw ciphertext without the broker's header", () => {
     ['a deny rule for decrypt', [BOTH, { effect: 'deny', operations: ['decrypt'] }]],
     [
       'a deny rule that tests the operation',
-      [BOTH, { effect: 'deny', operations: ['encrypt', 'decrypt'], when: 'request.operation == "decrypt"' }],
+      [BOTH, { effect: 'deny', operations: ['mac', 'decrypt'], when: 'request.operation == "decrypt"' }],
     ],
   ])('denies decryption and re-encryption if the policy has %s', async (_name, rules) => {
     fixture.policy = policyWith(...rules);

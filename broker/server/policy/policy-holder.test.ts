@@ -272,6 +272,7 @@ describe('the active policy', () => {
     keys: [payments/jwt]
     operations: [sign-jwt]
     when: 'request.jwt.aud == "https://evil"'
+    except-operations: [sign]
 `;
     await writeFile(file, NEVER);
     await expect(open()).rejects.toThrow('is a list of strings, and is never equal to a string');

@@ -106,7 +106,7 @@ test.each([
   [
     'attached',
     "another tenant's workload",
-    { effect: 'deny', workloads: [spiffeId('**')], keys: ['shop/*'] },
+    { effect: 'deny', workloads: [spiffeId('**')], keys: ['shop/*'], operations: ['all'] },
   ],
   ['attached', "the platform's rule", { workloads: [spiffeId('shop/job')], keys: ['shop/*'] }],
 ])("the diff of a tenant's change is %s if it names %s", async (kind, _what, terms) => {

@@ -67,7 +67,7 @@ function base(): Document {
         effect: 'deny',
         workloads: ['spiffe://example.org/**'],
         keys: ['treasury/*'],
-        operations: ['sign'],
+        operations: ['sign', 'sign-jwt'],
         when: 'request.bytes > 100',
       },
       { id: 'other', workloads: ['spiffe://example.org/other'], keys: ['k'], operations: ['sign'] },

@@ -84,8 +84,9 @@ const questions = fc.array(question, { minLength: 1, maxLength: 20 });
 
 // Every JSON text is YAML.
 const bytes = (policy: object): Uint8Array => new TextEncoder().encode(JSON.stringify(policy));
+/** As a stored policy, because the broker must also evaluate rules that the loader would now refuse. */
 const compiled = (rules: readonly NaiveRule[]): PolicySet =>
-  compilePolicy(bytes({ version: 1, rules }), { hash: 'h' });
+  compilePolicy(bytes({ version: 1, rules }), { hash: 'h', isInForce: true });
 const isAllowed = (set: PolicySet, asked: KeyUseQuery): boolean => set.decide(asked).effect === 'allow';
 
 describe('decisions on key use', () => {

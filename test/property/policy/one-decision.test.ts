@@ -7,18 +7,12 @@ import { Failure } from '../../../broker/common/errors/failure.ts';
 import { MemoryLimits } from '../../../broker/keyuse/enforcement/rate-limits/memory-limits.ts';
 import { RefusalLimiter } from '../../../broker/keyuse/enforcement/rate-limits/refusal-limiter.ts';
 import { SqliteWriter } from '../../../broker/state/tables/writes.ts';
+import { compilePolicy } from '../../../policy/decide/compile.ts';
 import type { DecisionInputs, KeyUseQuery } from '../../../policy/decision.ts';
 import { loadCases, runCases } from '../../../policy/replay/cases.ts';
 import { Simulation } from '../../../policy/replay/replay.ts';
-import { GROUPS, PEOPLE } from '../../fakes/approvals/quorum-policy.ts';
-import {
-  API,
-  callerOf,
-  callFor,
-  KeyUseFixture,
-  OTHER,
-  policyOf,
-} from '../../fakes/key-use/key-use-fixture.ts';
+import { file, GROUPS, PEOPLE } from '../../fakes/approvals/quorum-policy.ts';
+import { API, callerOf, callFor, KeyUseFixture, OTHER } from '../../fakes/key-use/key-use-fixture.ts';
 
 /**
  * `policy explain` must predict the broker's decision on a request. `policy simulate` and `policy test` must reach the
@@ -285,10 +279,11 @@ test("`policy explain`, `policy simulate` and `policy test` reach the broker's d
       async (rules, requests, isApproved) => {
         const named = rules.map((one, i) => ({ id: `r${run}-${i}`, ...one }));
         run++;
-        fixture.policy = policyOf(
-          JSON.stringify({ version: 1, approvers: PEOPLE, groups: GROUPS, rules: named }),
-          `sha256:${run}`,
-        );
+        // As a stored policy, because the broker must also evaluate rules that the loader would now refuse.
+        fixture.policy = compilePolicy(file({ approvers: PEOPLE, groups: GROUPS, rules: named }), {
+          hash: `sha256:${run}`,
+          isInForce: true,
+        });
         fixture.people = people(isApproved);
         entries = [];
         const steps: object[] = [];

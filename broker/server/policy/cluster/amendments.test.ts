@@ -65,7 +65,7 @@ it("refuses a new term in a tenant's file until every member supports it", async
     return a.policy.amend(() => withTenants({ shop: { rules } }), OPERATOR, 'CHG-2');
   };
   await expect(deny('decrypt')).rejects.toThrow('not every broker supports this file yet');
-  expect(await deny('sign')).toEqual({ hash: a.hash });
+  expect(await deny('mac')).toEqual({ hash: a.hash });
 });
 
 it('keeps every change when tenants apply at several brokers at once', async () => {
