@@ -260,8 +260,9 @@ class CelExpression implements Expression {
 function evaluationErrorMessage(error: unknown): string {
   if (error instanceof EvaluationError || error instanceof CelTypeError)
     return sanitizeMessage(error.summary);
-  if (error instanceof FactsError || error instanceof PatternStepsError)
+  if (error instanceof FactsError || error instanceof PatternStepsError) {
     return sanitizeMessage(error.message);
+  }
   return 'the expression cannot be evaluated';
 }
 

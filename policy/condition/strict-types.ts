@@ -1,6 +1,6 @@
 /**
  * Makes a comparison of different types an evaluation error. CEL calls such values unequal, so a caller could evade
- * `role == "admin"` with `["admin"]`. The library still computes every result: a check only turns one into an error.
+ * `role == "admin"` with `["admin"]`. A check only turns a result into an error, and never into another result.
  */
 
 import type { ASTNode } from '@marcbachmann/cel-js';
@@ -105,10 +105,17 @@ function wrap<Handle>(node: ASTNode, around: (handle: Handle) => Handle): void {
 
 function equality(ifEqual: boolean, handle: Operator, { nameOf, refuse }: Comparison): Operator {
   return (left, right, node, evaluator) => {
-    if (left === right) return ifEqual;
+    if (left === right || haveSameItems(left, right)) return ifEqual;
     refuse(typeConflict(left, right, nameOf));
-    return typeof left === 'string' ? !ifEqual : handle(left, right, node, evaluator);
+    if (typeof left === typeof right && typeof left !== 'object') return !ifEqual;
+    return handle(left, right, node, evaluator);
   };
+}
+
+/** The usual test of an audience then needs neither the check nor the library's slower comparison. */
+function haveSameItems(a: unknown, b: unknown): boolean {
+  if (!Array.isArray(a) || !Array.isArray(b)) return false;
+  return a.length === b.length && a.every((item, i) => item === b[i]);
 }
 
 /** Like `exists`, an equal item outweighs an item of another type. */
