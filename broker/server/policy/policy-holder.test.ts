@@ -6,12 +6,14 @@ import type { KnownNames } from '../../../policy/load/lint-rules.ts';
 import { ALICE, hashOf, UNGOVERNED } from '../../../test/fakes/approvals/governance-fixture.ts';
 import { expectAlarm, expectRemedy } from '../../../test/fakes/monitoring/alarms.ts';
 import { FakePolicyLog } from '../../../test/fakes/policy/fake-policy-log.ts';
+import { flawedRule } from '../../../test/fakes/policy/findings.ts';
 import { AuditError } from '../../audit/entry/entry.ts';
 import { EDIT_ENTRY } from '../../audit/entry/policy-author.ts';
 import { StateStore } from '../../state/sqlite/database.ts';
 import { asPort } from '../../state/sqlite/port.ts';
 import { PolicyRows } from '../../state/tables/policy-rows.ts';
 import { idleRuleAlarms, outdatedPolicyAlarms } from '../status/policy-rules.ts';
+import { MAX_SHOWN_FINDINGS } from './first-findings.ts';
 import { PolicyHistory } from './history.ts';
 import { type CompiledPolicy, compileActivePolicy, PolicyHolder } from './policy-holder.ts';
 import { RecoveryHold } from './recovery-hold.ts';
@@ -310,6 +312,38 @@ describe('the active policy', () => {
       differences: expect.arrayContaining(['rule evil removed']),
     });
     await expect(held.activate(hashOf(NEVER), ALICE)).rejects.toThrow('can no longer be activated');
+  });
+
+  it('shows only the first of thousands of findings, and says how to print the rest', async () => {
+    const rules = Array.from({ length: 2000 }, (_, i) => flawedRule(`r${i}`));
+    const text = (more: object[]) => JSON.stringify({ version: 1, rules: [...rules, ...more] });
+    const held = await open();
+    await held.adopt(Buffer.from(text([])), { by: '', differences: [] });
+    const alarms = outdatedPolicyAlarms(held.tolerated);
+    await expectAlarm('policy-outdated', alarms);
+    expect(alarms).toHaveLength(MAX_SHOWN_FINDINGS + 1);
+    expect(alarms.at(-1)?.summary).toContain('2000 errors');
+    const { issues } = await held.check(Buffer.from(text([flawedRule('new')])), 'next');
+    expect(issues).toMatchObject([{ path: 'rules[2000].operations' }]);
+  });
+
+  it('raises the alarm for a finding that depends on lastmile.yaml, and still warns of unknown keys', async () => {
+    const role = '{ id: staff, members: ["spiffe://example.org/sso/*"], allow: { methods: ["Admin.*"] } }';
+    await writeFile(file, `${ONE}roles: [${role}]\n`);
+    await open();
+    const held = await open({ peoplePrefix: 'spiffe://example.org/sso', knownKeys: [] });
+    expect(await held.ruleIssues()).toMatchObject([{ path: 'rules[0].keys' }]);
+    expect(outdatedPolicyAlarms(held.tolerated)).toMatchObject([{ about: ['roles[0].members[0]'] }]);
+  });
+
+  it('tolerates the findings of the policy that was active when a recovery lost its text', async () => {
+    const lost = JSON.stringify({ version: 1, rules: [flawedRule('old')] });
+    await open();
+    await (await RecoveryHold.open(join(directory, 'policies'))).begin([], hashOf(ONE), hashOf(lost));
+    await writeFile(file, `${lost}\n`);
+    await expect(open()).rejects.toThrow('`old`');
+    await writeFile(file, lost);
+    expect((await open()).current.hash).toBe(hashOf(lost));
   });
 
   it('preserves windows, limits and conditions when loaded in a worker thread', async () => {

@@ -14,6 +14,7 @@ import { BILLING, PAYMENTS, readProfile, refusal } from '../../fakes/instance/in
 import { makePerson } from '../../fakes/instance/instance-people.ts';
 import { endPolicyWith } from '../../fakes/instance/instance-policy.ts';
 import { editYaml, putFile } from '../../fakes/instance-config.ts';
+import { flawedRule, soundRule, withRule } from '../../fakes/policy/findings.ts';
 import { Load } from '../../fault/broker/harness.ts';
 import { OldRelease, previousRelease, releaseBelowWindow } from './old-release.ts';
 import { cliOf, newCli, refuses, succeeds } from './operator-commands.ts';
@@ -231,6 +232,28 @@ describe.each([
     await expectAtBoth(renewedLines, renewedKeys.toSorted());
     await renew(members[reader]);
   });
+});
+
+it('a member of this build obeys a finding that the older member activates, and refuses only a new one', async () => {
+  const { older, newer } = members;
+  async function propose(at: ClusterBroker, rule: object, cli = newCli) {
+    await putFile(at, 'next.yaml', withRule(await succeeds(at, 'policy show', cli), rule));
+    return cli(at, 'policy propose next.yaml --at-once --reason test --json');
+  }
+  async function activate(at: ClusterBroker, rule: object, cli = newCli) {
+    const { policyHash } = JSON.parse((await propose(at, rule, cli)).out);
+    await succeeds(at, `policy activate --hash ${policyHash} --at-once --reason test`, cli);
+    await expectAtBoth(async (member) => (await json(member, 'policy history')).policyHash, policyHash);
+  }
+  await activate(older, flawedRule('from-older'), oldCli);
+  await sign(newer);
+  expect((await json(newer, 'status')).alarms).toContainEqual(
+    expect.objectContaining({ id: 'policy-outdated', summary: expect.stringContaining('`from-older`') }),
+  );
+  const { out, err } = await propose(newer, flawedRule('from-newer'));
+  expect(out + err).toContain('`from-newer` names no certificate profiles');
+  expect(out + err).not.toContain('from-older');
+  await activate(newer, soundRule('from-newer'));
 });
 
 it('finishes the upgrade with a restart of the leader under load', async () => {
