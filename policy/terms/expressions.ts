@@ -36,13 +36,9 @@ export function checkExpression(
   for (const { message, offset, bias } of compiled.warnings) {
     const words = `${message}${positionSuffix(text, offset)}`;
     const harm = harmOf(bias, rule);
+    const id = ['mistaken-test', rule.id, message];
     if (harm === undefined) report.warn(path, words);
-    else
-      report.refuseIfNew(
-        ['mistaken-test', rule.id, message],
-        path,
-        `the rule \`${rule.id}\` ${harm}: ${words}`,
-      );
+    else report.refuseIfNew(id, path, `the rule \`${rule.id}\` ${harm}: ${words}`);
   }
 }
 
