@@ -15,6 +15,7 @@ import {
   untilStatus,
   workload,
 } from '../../fakes/instance/instance-clients.ts';
+import { flawedRule, soundRule, withRule } from '../../fakes/policy/findings.ts';
 import { lastmileIn } from './audit-checks.ts';
 import { type InstanceRecord, RELEASES, type StoredInstance, unpackInstance } from './stored-instance.ts';
 import { editPolicyText } from './utf16.ts';
@@ -133,6 +134,23 @@ describe.each(['bb7a259', ...RELEASES])(
       const { policyHash } = await admin.admin('ReloadPolicy', {});
       editPolicyText(instance, (text) => `${text}\n# looked through\n`);
       expect((await admin.admin('ReloadPolicy', {})).policyHash).not.toBe(policyHash);
+    });
+
+    it('raises an alarm for each finding of its policy, and refuses only a change that adds one', async () => {
+      const outdated = async () => (await status(admin)).alarms.filter(({ id }) => id === 'policy-outdated');
+      const before = await outdated();
+      // The development policy has had this certificate rule since the first release.
+      const isNamed = before.some(({ summary }) => summary.includes('`payments-issues-certificates`'));
+      expect(isNamed).toBe(RELEASES.includes(commit));
+
+      const added = JSON.stringify(flawedRule('added'));
+      editPolicyText(instance, (text) => withRule(text, flawedRule('added')));
+      const { message } = await refusal(admin.admin('ReloadPolicy', {}));
+      expect(message).toContain('`added`');
+      expect(message).not.toContain('payments-issues-certificates');
+      editPolicyText(instance, (text) => text.replace(added, JSON.stringify(soundRule('added'))));
+      await admin.admin('ReloadPolicy', {});
+      expect(await outdated()).toHaveLength(before.length);
     });
 
     it('has a valid audit log that extends the stored checkpoint', async () => {

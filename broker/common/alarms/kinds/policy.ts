@@ -42,8 +42,9 @@ export const POLICY_ALARMS = {
   'policy-outdated': {
     severity: 'warning',
     about: 'places in the policy',
-    cause: 'The active policy has an error that an older release accepted.',
-    ends: 'Correct the policy.',
+    cause:
+      'The active policy has an error that an older release accepted, and may allow more than it seems to.',
+    ends: 'Make the edit that the alarm prints, and activate the policy.',
   },
   'policy-unchecked': {
     severity: 'warning',
