@@ -233,8 +233,9 @@ class CompiledPolicy implements PolicySet {
     if (query.decisionInputs?.content === 'payload') return this.#payloadPlan(query, pair);
     const { operation, frozenRules = EMPTY_SET, viewAgeMs = 0 } = query;
     const mayDisableRules = frozenRules.size > 0 || viewAgeMs > MIN_FRESHNESS_MS;
-    if (mayDisableRules && pair.rules.some((rule) => isRuleDisabled(rule, query)))
+    if (mayDisableRules && pair.rules.some((rule) => isRuleDisabled(rule, query))) {
       return this.#makePlan(this.#applicableRules(query), pair, operation);
+    }
     return this.#plan(pair, operation, canonicalAlgorithmName(query.algorithm));
   }
 

@@ -101,8 +101,9 @@ function combineAllowances(own: Allowance, theirs: Allowance, query: DelegatedQu
   const isOwn = ({ id }: Guard): boolean => own.guards.some((guard) => guard.id === id);
   const differs = ({ id, value }: Guard): boolean =>
     own.guards.some((guard) => guard.id === id && guard.value !== value);
-  if (theirs.guards.some(differs))
+  if (theirs.guards.some(differs)) {
     return `a guard of rule ${own.rule} has one value for the actor and another for the subject`;
+  }
   const guards = [...own.guards, ...theirs.guards.filter((guard) => !isOwn(guard))];
   if (guards.length > MAX_GUARDS) return `${names} have more than ${MAX_GUARDS} guards together`;
   const { rule, quorum, isBreakGlass } = rank(theirs) > rank(own) ? theirs : own;

@@ -175,10 +175,11 @@ describe("a tenant's terms", () => {
     expect(thrice(compile(limit(2), shop), query(), true)).toBe('allow allow deny');
   });
 
-  it("yield to the platform's approvers if the platform names the rule, but its votes yield to no limit", () => {
+  it("yield to the platform's approvers if the platform names the rule, but to nothing else", () => {
     const alternatives = ['shop.signs'];
     expect(thrice(compile({ ...VOTES, alternatives }, limit(1)))).toBe('allow pending pending');
     expect(thrice(compile({ ...limit(9), alternatives }, OWN_VOTES))).toBe('pending pending pending');
+    expect(thrice(compile({ ...limit(9), alternatives }, limit(1)))).toBe('allow deny deny');
   });
 
   it('are charged for a migration whose other half only the platform limits', () => {

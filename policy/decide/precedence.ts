@@ -51,12 +51,7 @@ export class Precedence {
   }
 }
 
-/**
- * A tenant cannot name the platform's rule, so the platform's `alternatives` work both ways: approvers serve what
- * exceeds the tenant's allowance. But only votes can replace a tenant's votes or guards.
- */
-function standsBeside(rule: RankedRule, { id, dynamic }: RankedRule): boolean {
-  if (!rule.alternatives?.includes(id)) return false;
-  if (rule.dynamic?.quorum !== undefined) return true;
-  return dynamic?.quorum === undefined && dynamic?.guards.length === 0;
+/** A tenant cannot name the platform's rule, so approvers serve what exceeds an allowance that their rule names. */
+function standsBeside({ alternatives, dynamic }: RankedRule, { id }: RankedRule): boolean {
+  return dynamic?.quorum !== undefined && alternatives?.includes(id) === true;
 }

@@ -5,6 +5,7 @@ import { type PolicyText, readPolicyText } from '../load/policy-text.ts';
 import type { SourceIssue } from '../source/source-issue.ts';
 import { type AccessSearch, accessChanges, foundChanges } from './diff-access.ts';
 import { type PartChange, partChanges } from './diff-parts.ts';
+import type { EndingOverlap } from './lasting-overlaps.ts';
 import { otherGains } from './other-gains.ts';
 import { voidedRules } from './voided-rules.ts';
 
@@ -14,6 +15,8 @@ export type PolicyDiff = AccessSearch & {
   readonly otherGains?: readonly string[];
   /** The rules under which open requests and unused approvals become void. */
   readonly voids?: readonly string[];
+  /** From `endingOverlaps`, which needs the policies' bytes. */
+  readonly endingOverlaps?: readonly EndingOverlap[];
 };
 
 type PolicyDiffResult =

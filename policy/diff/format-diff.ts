@@ -4,6 +4,7 @@ import { changedValueLines } from './changed-values.ts';
 import type { PolicyDiff } from './diff.ts';
 import { type AccessChange, foundChanges } from './diff-access.ts';
 import type { FieldChange, PartChange } from './diff-parts.ts';
+import { endingOverlapLine } from './lasting-overlaps.ts';
 import { peopleFirst } from './logged-lines.ts';
 import { quorumLines } from './quorum-lines.ts';
 
@@ -21,6 +22,16 @@ const LOST_VOTES = 'open approvals lose the votes made with a removed key, and k
 type Fingerprint = (publicKey: string) => string;
 
 export function diffLines(diff: PolicyDiff, fingerprint?: Fingerprint): string[] {
+  const lines = changeLines(diff, fingerprint);
+  const ending = new Set(diff.endingOverlaps?.map(endingOverlapLine));
+  if (ending.size === 0) return lines;
+  // They come early, because only the start of a long diff is shown.
+  const rest = lines.filter((line) => line !== noGainLine(diff.parts));
+  const start = diff.isCut ? 1 : 0;
+  return [...rest.slice(0, start), ...ending, ...rest.slice(start)];
+}
+
+function changeLines(diff: PolicyDiff, fingerprint?: Fingerprint): string[] {
   const { parts, otherGains = [], voids = [] } = diff;
   const access = foundChanges(diff);
   const edits = peopleFirst(parts.flatMap((part) => partLines(part, fingerprint)));

@@ -178,7 +178,7 @@ export function admitsOtherEvidence({ dynamic: old }: LoadedRule, { dynamic: nex
   return !asksForHardware(was) && (namesMore || asksForHardware(now));
 }
 
-function isWithin(narrow: LoadedRule, wide: LoadedRule): boolean {
+export function isWithin(narrow: LoadedRule, wide: LoadedRule): boolean {
   // No list includes the operations of later releases.
   if (narrow.deniesAll && !wide.deniesAll) return false;
   return (

@@ -117,6 +117,10 @@ function keyOf({ id }: Finding): string {
   return JSON.stringify(id);
 }
 
+export function changesPlatform(before: Uint8Array, after: Uint8Array): boolean {
+  return filesThatDiffer(before, after).has(PLATFORM);
+}
+
 function filesThatDiffer(before: Uint8Array, after: Uint8Array): ReadonlySet<string> {
   const old = textsByFile(before);
   const next = textsByFile(after);

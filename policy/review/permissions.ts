@@ -89,8 +89,8 @@ export class Permissions {
         .map((ids) => ids.map((other) => this.#rules.get(other)!).filter(({ effect }) => effect === 'deny'))
         .map((rules) => rules.filter((deny) => !overrides(rule, deny)))
         .filter((rules) => rules.every(({ dynamic }) => dynamic !== undefined));
-      if (denies.length > 0)
-        yield { key, operation, rule, denies, ...this.#restraints(spiffeId, key, operation, rule) };
+      if (denies.length === 0) continue;
+      yield { key, operation, rule, denies, ...this.#restraints(spiffeId, key, operation, rule) };
     }
   }
 

@@ -202,7 +202,13 @@ it.each([
   ['2027-03-31T21:00Z', 3],
   ['2027-03-31T21:30Z', 6],
 ])('bounds the blast radius of the hour from %s by the months that it touches', (at, maxCalls) => {
-  const permission = { key: 'k', operation: 'sign', rule: load(policy(BOTH)).rules[0], denies: [[]] };
+  const permission = {
+    key: 'k',
+    operation: 'sign',
+    rule: load(policy(BOTH)).rules[0],
+    denies: [[]],
+    holders: [],
+  };
   const hour = { from: Date.parse(at), to: Date.parse(at) + 3_600_000 };
   expect(maxUseOfPermission(permission, hour)).toMatchObject({
     maxCalls,

@@ -123,7 +123,7 @@ console.log(JSON.stringify({
   authorities: [authority(5), authority(undefined, { when: 'true' })],
   gains: [gains(5, 6), gains(6, 5)],
   isRestrictive: [[undefined, 5], [5, undefined]].map((pair) => !possibleGain(...pair.map((max) => readPolicyText(file(max))))),
-  reviewed: maxUseOfPermission({ ...request, rule, denies: [[]] }, { from: 0, to: 1 }).terms,
+  reviewed: maxUseOfPermission({ ...request, rule, denies: [[]], holders: [] }, { from: 0, to: 1 }).terms,
 }));
 `;
 

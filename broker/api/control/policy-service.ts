@@ -24,6 +24,7 @@ export interface PolicyVersions {
   readonly current: Pick<PolicySet, 'hash'>;
   /** True after a recovery, while the policy file cannot bring back an earlier policy. */
   readonly isHeld?: boolean;
+  readonly overlaps?: { readonly rules: ReadonlySet<string> };
   readonly voidWarning?: string | undefined;
   /** Set if the active policy has errors that an older release accepted. */
   readonly findingsWarning?: string | undefined;

@@ -5,6 +5,7 @@
 
 import { rm } from 'node:fs/promises';
 import { basename, join } from 'node:path';
+import type { LoadedPolicy } from '../../../policy/load/load.ts';
 import type { Entry } from '../../audit/entry/entry-format.ts';
 import { joinSums, sumsOf } from '../../audit/publish/pruned-sums.ts';
 import { acceptedGapIn, widestGaps } from '../../audit/query/accepted-gaps.ts';
@@ -35,7 +36,9 @@ import { type KnownPolicy, PolicyRows } from '../../state/tables/policy-rows.ts'
 import { numberFloorAt, RestoreRows } from '../../state/tables/restore-rows.ts';
 import { RotationRows } from '../../state/tables/rotation-rows.ts';
 import type { LastmileConfig } from '../config/config.ts';
+import type { LoggedPolicy } from '../policy/activations.ts';
 import { PolicyHistory, policyHash, readPolicyFile } from '../policy/history.ts';
+import { NO_OVERLAPS, type OverlapMark, overlapMarkIn } from '../policy/overlap-mark.ts';
 import { StateDifferences } from '../recovery/differences.ts';
 import {
   type LifetimeAllowances,
@@ -58,7 +61,7 @@ export interface LogTransition {
   readonly gaps: readonly (readonly [number, number])[];
   readonly acceptedGaps: readonly AcceptedGap[];
   /** The active policy for the new log. If undefined, the policy file applies at the first start. */
-  readonly policy: (KnownPolicy & { readonly rules: number }) | undefined;
+  readonly policy: (LoggedPolicy & { readonly rules: number }) | undefined;
   readonly policyFile: PolicyFileReport;
   /** The `detail` of each fetched bundle's latest entry, by `credential`. Startup compares the bundles with these. */
   readonly bundles: ReadonlyMap<string, NonNullable<Entry['detail']>>;
@@ -87,12 +90,12 @@ export async function transitionToNewLog(
   old: OldLog,
   next: { readonly origin: string; readonly at: string },
 ): Promise<LogTransition> {
-  const { sums, activations, logged, lostVersions, used, named, ...read } = await replayOldLog(
+  const { sums, activations, marks, logged, lostVersions, used, named, ...read } = await replayOldLog(
     config,
     store,
     old,
   );
-  const { policy, lostPolicy, ...terms } = await policiesOf(config, store, activations);
+  const { policy, lostPolicy, ...terms } = await policiesOf(config, store, activations, marks);
   const active = policy?.hash ?? '';
   const ofCluster = clusterPolicyIn(store);
   const latest = activations.at(-1)?.hash ?? ofCluster ?? (lostPolicy || active);
@@ -139,6 +142,7 @@ async function replayOldLog(config: LastmileConfig, store: StateStore, old: OldL
   /** Policy activations that the state has not seen. */
   const activations: Activation[] = [];
   const logged = new LoggedPolicies();
+  const marks = new Map<string, OverlapMark>();
   const bundles = new Map<string, NonNullable<Entry['detail']>>();
   /** Budgets and guards used by entries that the state has not seen. The policy that allowed them may be lost. */
   const used: LifetimeAllowances = { budgets: new Set(), guarded: new Set() };
@@ -177,6 +181,7 @@ async function replayOldLog(config: LastmileConfig, store: StateStore, old: OldL
     for await (const one of oldEntries(old)) {
       poll(one);
       logged.add(one.entry);
+      noteMark(one, checkpoint?.treeSize ?? 0, marks);
       notePeers(one, checkpoint?.treeSize ?? 0, named);
       acceptedGaps.push(...signedAcceptance(one, checkpoint?.treeSize ?? 0));
       if (one.leafIndex >= fromLeaf) yield one;
@@ -197,6 +202,7 @@ async function replayOldLog(config: LastmileConfig, store: StateStore, old: OldL
   return {
     sums: prunedSummary.sums(),
     activations,
+    marks,
     logged,
     bundles,
     used,
@@ -221,6 +227,22 @@ function notePeers(
   const peers = entry.detail?.['peers'];
   if (!Array.isArray(peers)) return;
   for (const origin of peers) droppedAt.set(String(origin), undefined);
+}
+
+/** Keeps the mark of each policy's last activation. A lasting overlap is permissive, so an unsigned entry grants none. */
+function noteMark({ leafIndex, entry }: OldEntry, signedSize: number, marks: Map<string, OverlapMark>): void {
+  for (const { hash } of activatedBy(entry)) {
+    marks.set(hash, leafIndex < signedSize ? overlapMarkIn(entry.detail ?? {}) : NO_OVERLAPS);
+  }
+}
+
+function markOf(
+  hash: string,
+  { tenants }: LoadedPolicy,
+  marks: ReadonlyMap<string, OverlapMark>,
+): OverlapMark {
+  if (tenants.length === 0) return undefined;
+  return marks.has(hash) ? marks.get(hash) : NO_OVERLAPS;
 }
 
 /** Accepting a gap is permissive, so an entry that no checkpoint covers does not count. */
@@ -269,7 +291,12 @@ function activatedBy({ kind, operation, decision, detail }: Entry): readonly Kno
 }
 
 /** Returns the newest policy whose text is available, and the rules of all that may have been active since the backup. */
-async function policiesOf(config: LastmileConfig, store: StateStore, activations: readonly Activation[]) {
+async function policiesOf(
+  config: LastmileConfig,
+  store: StateStore,
+  activations: readonly Activation[],
+  marks: ReadonlyMap<string, OverlapMark>,
+) {
   const history = await PolicyHistory.open(statePath(config.state, 'policies'));
   const file = await readPolicyFile(config.policy);
   const { active } = new PolicyRows(store).known();
@@ -293,6 +320,7 @@ async function policiesOf(config: LastmileConfig, store: StateStore, activations
     keys = [...keys, ...own.keys];
     await history.keep(bytes);
     policy = { hash: one.hash, isGoverned: own.governance !== undefined, rules: own.rules.length };
+    policy = { ...policy, lastingOverlaps: markOf(one.hash, own, marks) };
     missing = [];
   }
   const last = missing.at(-1);

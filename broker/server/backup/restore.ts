@@ -208,6 +208,7 @@ function initialEntries(store: StateStore, { policy, bundles }: LogTransition): 
     after: policy.hash,
     rules: policy.rules,
     ...(policy.isGoverned ? { governed: true } : {}),
+    ...(policy.lastingOverlaps === undefined ? {} : { lastingOverlaps: policy.lastingOverlaps }),
   };
   return [{ ...own, kind: 'policy', operation: 'activate', policy: policy.hash, detail }, ...drafts];
 }

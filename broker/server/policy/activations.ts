@@ -12,6 +12,7 @@ import { StateError } from '../../state/sqlite/database.ts';
 import { acceptLogStep, RESTORE_OR_ACCEPT_LOG, StartRefusal } from '../../state/start-refusal.ts';
 import type { KnownPolicies, KnownPolicy } from '../../state/tables/policy-rows.ts';
 import type { PolicyHistoryStore } from './history.ts';
+import { type OverlapMark, overlapMarkIn } from './overlap-mark.ts';
 
 export interface PolicyLog {
   append(draft: EntryDraft): Promise<Appended>;
@@ -72,8 +73,13 @@ export interface ActivationNote {
   /** The number of lines already omitted from `differences`. */
   readonly furtherDifferences?: number;
   readonly approval?: Clearance['approval'];
+  readonly lastingOverlaps?: OverlapMark;
   /** In a cluster: the rollout `way`, the requesting `origin`, the reason (`why`) and the approval ID. */
   readonly cluster?: Readonly<Record<string, string>>;
+}
+
+export interface LoggedPolicy extends KnownPolicy {
+  readonly lastingOverlaps?: OverlapMark;
 }
 
 const ACTIVATION = { kind: 'policy', operation: 'activate', decision: 'allow' } as const;
@@ -92,6 +98,7 @@ export function activationEntry(
   edited: EditNote = {},
 ): EntryDraft {
   const { before, policy, differences, furtherDifferences = 0, by, approval, cluster } = activation;
+  const { lastingOverlaps } = activation;
   const detail = {
     before,
     after: policy.hash,
@@ -100,6 +107,7 @@ export function activationEntry(
     ...(by === '' ? {} : { by }),
     ...(policy.governance === undefined ? {} : { governed: true }),
     ...(approval === undefined ? {} : { approval: approval.record }),
+    ...(lastingOverlaps === undefined ? {} : { lastingOverlaps }),
     ...cluster,
   };
   // An oversized `detail` is dropped entirely, which would lose `governed`.
@@ -164,8 +172,8 @@ export async function readAnnouncedEdits(reader: ActivationReader): Promise<Anno
 /** Scans every entry, because the index is not trusted. */
 export async function scanLastActivation(
   reader: Pick<ActivationReader, 'read'>,
-): Promise<KnownPolicy | undefined> {
-  let last: KnownPolicy | undefined;
+): Promise<LoggedPolicy | undefined> {
+  let last: LoggedPolicy | undefined;
   // Retention keeps every activation, so gaps in the archive do not matter.
   for await (const { entry } of reader.read(0, () => undefined)) {
     const { kind, operation, decision, detail = {} } = entry;
@@ -183,7 +191,7 @@ export async function scanLastActivation(
 export async function lastActivatedPolicy(
   audit: PolicyLog,
   known: KnownPolicies,
-): Promise<KnownPolicy | undefined> {
+): Promise<LoggedPolicy | undefined> {
   const [newest] = await audit.reader.query({ ...ACTIVATION, limit: 1 });
   const indexed = newest && policyFromDetail(newest.entry.detail ?? {});
   const isAgreed = (logged: KnownPolicy | undefined): boolean =>
@@ -218,12 +226,16 @@ function describePolicy(policy: KnownPolicy | undefined): string {
 }
 
 /** @throws StateError if the entry's detail was dropped, which must not be read as "no governance" */
-function policyFromDetail(detail: { readonly [name: string]: EntryValue | undefined }): KnownPolicy {
+function policyFromDetail(detail: { readonly [name: string]: EntryValue | undefined }): LoggedPolicy {
   if (detail['omittedBytes'] !== undefined || text(detail['after']) === '')
     throw new StateError(
       'the entry of the latest activation does not name the activated policy: restore the log from a copy',
     );
-  return { hash: text(detail['after']), isGoverned: detail['governed'] === true };
+  return {
+    hash: text(detail['after']),
+    isGoverned: detail['governed'] === true,
+    lastingOverlaps: overlapMarkIn(detail),
+  };
 }
 
 function isSame(a: KnownPolicy | undefined, b: KnownPolicy | undefined): boolean {

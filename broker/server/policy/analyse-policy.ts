@@ -4,16 +4,24 @@ import { anyGain } from '../../../policy/diff/any-gain.ts';
 import { diffPolicyTexts } from '../../../policy/diff/diff.ts';
 import { diffLines, voidWarning } from '../../../policy/diff/format-diff.ts';
 import { anonymousGainsOf, gainsOf } from '../../../policy/diff/gains.ts';
+import {
+  endingOverlapLine,
+  endingOverlaps,
+  lastingAfter,
+  type StoredText,
+} from '../../../policy/diff/lasting-overlaps.ts';
 import { isWithinOneTenant } from '../../../policy/diff/tenant-diff.ts';
 import { readActivePolicy, readPolicyChange } from '../../../policy/load/change.ts';
-import type { PolicyText } from '../../../policy/load/policy-text.ts';
 import { MAX_ISSUES } from '../../../policy/source/report.ts';
+import { overlappingRules } from '../../../policy/tenants/overlaps.ts';
 import { passkeyFingerprint } from '../../common/text/passkey-fingerprint.ts';
 import { introducedTerms } from '../../state/capabilities/members.ts';
 import { withFirstFindings } from './first-findings.ts';
+import { overlapMarkOf, withOverlaps } from './overlap-mark.ts';
 import { profileFindings } from './profile-check.ts';
 import type { PolicyReadResult, PolicyToRead } from './reader.ts';
 
+const SHOWN_OVERLAPS = 20;
 const NOT_COMPARED = { isCompared: false, differences: [] };
 
 export async function analysePolicy(policy: PolicyToRead): Promise<PolicyReadResult> {
@@ -38,14 +46,23 @@ export async function analysePolicy(policy: PolicyToRead): Promise<PolicyReadRes
     warnings: [...loaded.warnings, ...profiles.warnings],
   });
   if (issues.length > 0 || active === undefined || policy.skipsDiff) {
-    return { ...checked, ...NOT_COMPARED };
+    return { ...checked, ...NOT_COMPARED, lastingOverlaps: overlapMarkOf(loaded) };
   }
-  return { ...checked, ...compared(active, text, asksForGain, options.now) };
+  const old = { ...active, loaded: withOverlaps(active.loaded, policy.lastingOverlaps) };
+  const keepsAll = policy.keepsOverlaps === true && policy.lastingOverlaps === undefined;
+  const lasting = keepsAll ? overlappingRules(loaded) : lastingAfter(old, { ...text, bytes });
+  const next = { ...text, bytes, loaded: { ...loaded, lasting } };
+  return {
+    ...checked,
+    loaded: { ...checked.loaded, lasting },
+    lastingOverlaps: keepsAll ? undefined : overlapMarkOf(next.loaded),
+    ...compared(old, next, asksForGain, options.now),
+  };
 }
 
 function compared(
-  active: PolicyText,
-  next: PolicyText,
+  active: StoredText,
+  next: StoredText,
   asksForGain: boolean,
   now: number | undefined,
 ): Omit<PolicyReadResult, 'loaded'> {
@@ -56,13 +73,21 @@ function compared(
   const { voids = [] } = result.diff;
   const isWithin = isWithinOneTenant(active, next, result.diff);
   const gains = gainsOf(result.diff);
+  const ending = endingOverlaps(active, next, now);
   return {
     isCompared: true,
-    differences: diffLines(result.diff, passkeyFingerprint),
+    differences: diffLines({ ...result.diff, endingOverlaps: ending }, passkeyFingerprint),
+    overlapWarning: firstLines([...new Set(ending.map(endingOverlapLine))]),
     isWithinOneTenant: isWithin,
     introduced: introducedTerms(active.loaded, next.loaded),
     gains: { operator: gains, tenant: isWithin ? gains : anonymousGainsOf(result.diff) },
     ...(voids.length > 0 && { voidWarning: voidWarning(voids) }),
     ...(gain === undefined ? {} : { possibleGain: gain }),
   };
+}
+
+function firstLines(lines: readonly string[]): string | undefined {
+  if (lines.length === 0) return undefined;
+  const more = lines.length > SHOWN_OVERLAPS ? [`${lines.length - SHOWN_OVERLAPS} more overlaps end`] : [];
+  return [...lines.slice(0, SHOWN_OVERLAPS), ...more].join('; ');
 }

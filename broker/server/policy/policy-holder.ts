@@ -35,6 +35,7 @@ import {
   type ActivationNote,
   activationEntry,
   governedPolicy,
+  type LoggedPolicy,
   lastActivatedPolicy,
   listActivations,
   type PolicyLog,
@@ -54,6 +55,7 @@ import {
   requireWritable,
   writePolicyFile,
 } from './history.ts';
+import { LastingOverlaps, NO_OVERLAPS, type OverlapMark, withOverlaps } from './overlap-mark.ts';
 import {
   activatePolicy,
   CANNOT_COMPARE_MESSAGE,
@@ -104,8 +106,11 @@ export interface SharedStart {
   readonly note: ActivationNote;
 }
 
+type HowToRead = Pick<PolicyToRead, 'asksForGain' | 'skipsDiff' | 'lastingOverlaps' | 'keepsOverlaps'>;
+
 export interface CompiledPolicy extends WithFirstFindings {
   readonly policy: PolicySet;
+  readonly lastingOverlaps?: OverlapMark;
 }
 
 export function compileActivePolicy(
@@ -114,6 +119,13 @@ export function compileActivePolicy(
 ): CompiledPolicy {
   const first = withFirstFindings(loadPolicy(bytes, { ...names, isInForce: true }));
   return { ...first, policy: compileLoadedPolicy(first.loaded, policyHash(bytes)) };
+}
+
+/** Compiles again only if some overlap lasts. */
+function underMark(compiled: CompiledPolicy, mark: OverlapMark): CompiledPolicy {
+  const loaded = withOverlaps(compiled.loaded, mark);
+  const policy = loaded.lasting?.size ? compileLoadedPolicy(loaded, compiled.policy.hash) : compiled.policy;
+  return { ...compiled, loaded, policy, lastingOverlaps: loaded.tenants.length === 0 ? undefined : mark };
 }
 
 const RETRY_MS = 1000;
@@ -148,6 +160,7 @@ export class PolicyHolder {
   #reloadTimer: NodeJS.Timeout | undefined;
   readonly #changes = new SerialWork();
   #tolerated: ToleratedFindings;
+  #overlaps: LastingOverlaps;
   /** Caches the result of `ruleIssues` until its inputs change. */
   #ruleIssues: { readonly cacheKey: string; readonly rules: readonly SourceIssue[] } = {
     cacheKey: '',
@@ -161,6 +174,7 @@ export class PolicyHolder {
     this.#policy = compiled.policy;
     this.#seenHash = compiled.policy.hash;
     this.#tolerated = toleratedBy(compiled);
+    this.#overlaps = new LastingOverlaps(compiled);
   }
 
   /**
@@ -178,18 +192,20 @@ export class PolicyHolder {
     const handedOver = compiled && last && (await history.read(last.hash));
     // No requests are being served yet, so compile on the main thread.
     const bytes = shared?.bytes ?? governed ?? handedOver ?? (await fileUnlessHeld(options, last?.hash));
-    const chosen = compiled?.policy.hash === policyHash(bytes) ? compiled : compileActivePolicy(bytes, names);
-    const { differences = [] } = await checkAtStart(options, bytes, last?.hash);
-    const { policy } = chosen;
+    const offered =
+      compiled?.policy.hash === policyHash(bytes) ? compiled : compileActivePolicy(bytes, names);
+    const { differences = [], mark } = await checkAtStart(options, bytes, last);
+    const chosen = underMark(offered, mark);
+    const { policy, lastingOverlaps } = chosen;
     await loadPolicyCode(policy);
     await history.keep(bytes);
     const holder = new PolicyHolder(options, chosen);
     holder.#recorded = last;
     holder.#edits = await readAnnouncedEdits(options.audit.reader);
     holder.#superseded = last?.hash;
-    if (last?.hash !== policy.hash) {
+    if (last?.hash !== policy.hash || last.lastingOverlaps !== lastingOverlaps) {
       const note = shared?.note ?? { differences, by: '' };
-      await holder.#record({ ...note, before: last?.hash ?? '', policy });
+      await holder.#record({ ...note, before: last?.hash ?? '', policy, lastingOverlaps });
     }
     const mayDiffer = governed !== undefined || holder.isHeld;
     if (shared === undefined && mayDiffer) await holder.#checkFile();
@@ -225,6 +241,10 @@ export class PolicyHolder {
   /** The active policy's findings. `ruleIssues` adds those that depend on the time or on lastmile.yaml. */
   get tolerated(): ToleratedFindings {
     return this.#tolerated;
+  }
+
+  get overlaps(): LastingOverlaps {
+    return this.#overlaps;
   }
 
   get findingsWarning(): string | undefined {
@@ -413,7 +433,7 @@ export class PolicyHolder {
     );
   }
 
-  /** What activating the current policy voided. It is kept because the file watcher usually precedes `policy reload`. */
+  /** The approvals and overlaps that activating the current policy ended. It is kept because the file watcher usually precedes `policy reload`. */
   get voidWarning(): string | undefined {
     return this.#voided?.hash === this.#policy.hash ? this.#voided.warning : undefined;
   }
@@ -428,20 +448,20 @@ export class PolicyHolder {
   }
 
   /** Validates a policy as the replacement of `before`, without applying it. */
-  examine(bytes: Uint8Array, before: Uint8Array, skipsDiff = false): Promise<PolicyReadResult> {
-    return this.#readAgainst(bytes, before, { asksForGain: true, skipsDiff });
+  examine(bytes: Uint8Array, before: Uint8Array, how: HowToRead): Promise<PolicyReadResult> {
+    return this.#readAgainst(bytes, before, { asksForGain: true, lastingOverlaps: undefined, ...how });
   }
 
   /** Activates a policy that the cluster has activated or staged here. If it throws, nothing has changed. */
   adopt(bytes: Uint8Array, note: ActivationNote): Promise<void> {
     return this.#changes.enqueue(async () => {
       const { file, administrators, trustDomain, history, log } = this.#options;
-      const compiled = await compileWhileServing(bytes, { file, administrators, trustDomain });
+      const compiled = await compileWhileServing(bytes, { file, administrators, trustDomain }, note);
       const { policy } = compiled;
       await loadPolicyCode(policy);
       await history.keep(bytes);
       await this.#record({ ...note, before: this.#policy.hash, policy });
-      this.#enforce(compiled);
+      this.#enforce({ ...compiled, lastingOverlaps: note.lastingOverlaps });
       log('info', 'policy activated', { hash: policy.hash, rules: policy.ruleCount });
     });
   }
@@ -631,7 +651,10 @@ export class PolicyHolder {
         .enqueue(async () => {
           const { objections, loaded } = await this.tryAdministrators(administrators);
           if (loaded === undefined || objections.length > 0) throw new Error(objections.join('; '));
-          const policy = await compileInSlices(loaded, this.#policy.hash);
+          const policy = await compileInSlices(
+            { ...loaded, lasting: this.#overlaps.rules },
+            this.#policy.hash,
+          );
           await new Promise<void>((decided) => {
             const commit = (): void => {
               this.#options = { ...this.#options, administrators };
@@ -676,7 +699,7 @@ export class PolicyHolder {
       request,
       (change) => (clearance) => this.#commit(change, clearance),
     );
-    const { policy, requirement, voidWarning } = activated;
+    const { policy, requirement, voidWarning, overlapWarning } = activated;
     try {
       await write?.();
     } catch (error) {
@@ -697,8 +720,9 @@ export class PolicyHolder {
     }
     this.#enforce(activated);
     this.#options.log('info', 'policy activated', { hash, rules: policy.ruleCount });
-    this.#voided = { hash, warning: voidWarning };
-    if (voidWarning) this.#options.log('warn', voidWarning, { hash });
+    const warning = [overlapWarning, voidWarning].filter(Boolean).join('; ') || undefined;
+    this.#voided = { hash, warning };
+    if (warning) this.#options.log('warn', warning, { hash });
     return policy;
   }
 
@@ -715,18 +739,22 @@ export class PolicyHolder {
 
   /** The audit entry is a standalone broker's commit, so that an unaudited policy never grants access. */
   async #commit(change: PolicyChange, { approval, recheck }: Clearance): Promise<PolicyChange> {
-    const { bytes, by, policy, loaded, differences } = change;
+    const { bytes, by, policy, loaded, differences, lastingOverlaps } = change;
     for (const warning of loaded.warnings)
       this.#options.log('warn', 'warning in the new policy', { what: formatSourceIssue(warning) });
     await loadPolicyCode(policy);
     await this.#options.history.keep(bytes);
-    await this.#record({ before: this.#policy.hash, policy, differences, by, approval }, recheck);
+    await this.#record(
+      { before: this.#policy.hash, policy, differences, by, approval, lastingOverlaps },
+      recheck,
+    );
     return change;
   }
 
   #enforce(compiled: CompiledPolicy): void {
     this.#policy = compiled.policy;
     this.#tolerated = toleratedBy(compiled);
+    this.#overlaps = new LastingOverlaps(compiled);
     this.#ruleIssues = { cacheKey: '', rules: [] };
     this.#loadedAt = new Date().toISOString();
     for (const follower of this.#listeners) follower();
@@ -773,13 +801,14 @@ export class PolicyHolder {
   async #readAgainst(
     bytes: Uint8Array,
     before: Uint8Array | undefined,
-    how: Pick<PolicyToRead, 'asksForGain' | 'skipsDiff'> = {},
+    how: HowToRead = {},
   ): Promise<PolicyReadResult> {
     if (bytes.length > MAX_POLICY_BYTES) {
       return { loaded: tooLarge(this.#options.file), isCompared: false, differences: [] };
     }
     const reading = await this.#parse({
       ...changeToRead(this.#options, bytes, before, this.#policy.hash),
+      lastingOverlaps: this.#overlaps.mark,
       ...how,
     });
     if (reading.gains) this.#compared = { hash: policyHash(bytes), gains: reading.gains };
@@ -826,18 +855,23 @@ export class PolicyHolder {
 async function checkAtStart(
   options: PolicyHolderOptions,
   bytes: Uint8Array,
-  last: string | undefined,
-): Promise<{ readonly differences?: readonly string[] }> {
-  if (options.shared !== undefined || last === policyHash(bytes)) return {};
+  last: LoggedPolicy | undefined,
+): Promise<{ readonly differences?: readonly string[]; readonly mark: OverlapMark }> {
+  if (options.shared !== undefined) return { mark: options.shared.note.lastingOverlaps };
+  if (last?.hash === policyHash(bytes)) return { mark: last.lastingOverlaps };
   if (last === undefined) {
     const { loaded, composed } = readPolicyChange(bytes, undefined, loadOptions(options));
     const { issues } = loaded.issues.length > 0 ? loaded : await profileFindings(composed, loaded, undefined);
     if (issues.length > 0) throw new PolicyError(issues);
-    return {};
+    return { mark: NO_OVERLAPS };
   }
-  const stored = await options.history.read(last);
-  const reading = await (options.readPolicy ?? readPolicy)(changeToRead(options, bytes, stored, last));
-  if (reading.loaded.issues.length === 0) return { differences: reading.differences };
+  const { hash, lastingOverlaps } = last;
+  const stored = await options.history.read(hash);
+  const change = { ...changeToRead(options, bytes, stored, hash), lastingOverlaps };
+  const reading = await (options.readPolicy ?? readPolicy)(change);
+  if (reading.loaded.issues.length === 0) {
+    return { differences: reading.differences, mark: reading.lastingOverlaps };
+  }
   throw new PolicyError(reading.loaded.issues);
 }
 

@@ -15,12 +15,17 @@ import type { introducedTerms } from '../../state/capabilities/members.ts';
 import { type WithFirstFindings, withFirstFindings } from './first-findings.ts';
 import { policyHash } from './history.ts';
 import { inSlices } from './in-slices.ts';
+import { NO_OVERLAPS, type OverlapMark, withOverlaps } from './overlap-mark.ts';
 
 export interface PolicyToRead {
   readonly bytes: Uint8Array;
   readonly options: PolicyOptions;
   /** The policy being replaced. Its findings are tolerated, and the differences are relative to it. */
   readonly before: Uint8Array | undefined;
+  /** The mark of the activation of `before`. */
+  readonly lastingOverlaps?: OverlapMark;
+  /** True if a running member of the cluster would serve every overlap, so that the others must too. */
+  readonly keepsOverlaps?: boolean;
   readonly skipsDiff?: boolean;
   /** True for the policy that was active until a recovery lost its text. Its own findings are tolerated. */
   readonly wasActive?: boolean;
@@ -37,6 +42,10 @@ export interface PolicyReadResult extends WithFirstFindings {
   /** True if `differences` names nothing outside one tenant's file. */
   readonly isWithinOneTenant?: boolean;
   readonly voidWarning?: string;
+  /** The mark to activate the policy with. It is `loaded.lasting`. */
+  readonly lastingOverlaps?: OverlapMark;
+  /** The first overlaps that the change ends. */
+  readonly overlapWarning?: string | undefined;
   /** Terms that older releases cannot load, and that the previous policy lacks. Set if `isCompared`. */
   readonly introduced?: ReturnType<typeof introducedTerms>;
   /** Set if `isCompared`. */
@@ -97,15 +106,16 @@ export async function compileInSlices(loaded: LoadedPolicy, hash: string): Promi
 export async function compileWhileServing(
   bytes: Uint8Array,
   names: Pick<PolicyOptions, 'file' | 'administrators' | 'trustDomain'>,
+  { lastingOverlaps }: { readonly lastingOverlaps?: OverlapMark } = { lastingOverlaps: NO_OVERLAPS },
 ): Promise<WithFirstFindings & { readonly policy: PolicySet }> {
   const options = { ...names, isInForce: true };
   if (bytes.length <= MAX_INLINE_BYTES) {
-    const loaded = loadPolicy(bytes, options);
-    const first = withFirstFindings(loaded);
+    const first = withFirstFindings(withOverlaps(loadPolicy(bytes, options), lastingOverlaps));
     return { ...first, policy: compileLoadedPolicy(first.loaded, policyHash(bytes)) };
   }
   const reading = await readPolicy({ bytes, options, before: undefined });
-  return { ...reading, policy: await compileInSlices(reading.loaded, policyHash(bytes)) };
+  const loaded = withOverlaps(reading.loaded, lastingOverlaps);
+  return { ...reading, loaded, policy: await compileInSlices(loaded, policyHash(bytes)) };
 }
 
 /** Returns a lookup of policies by hash. Past ones are compiled one at a time, because each can need a large thread. */

@@ -2,6 +2,7 @@
 
 import type { PolicySet } from '../../../policy/decision.ts';
 import { formatSourceIssue, type SourceIssue } from '../../../policy/source/source-issue.ts';
+import type { TenantOverlap } from '../../../policy/tenants/overlaps.ts';
 import { type Alarm, alarm } from '../../common/alarms/alarm.ts';
 import type { Remedy } from '../../common/alarms/remedy.ts';
 import { lastmileLine } from '../../common/command-hint.ts';
@@ -41,6 +42,32 @@ export function outdatedPolicyAlarms({ first, count }: ToleratedFindings): Alarm
 /** Each tenant's file counts its own entries, so its paths end with the tenant, as its file's name does. */
 function placeOf({ file = '', path }: SourceIssue): string {
   return path + (/#[^#/.]+$/.exec(file)?.[0] ?? '');
+}
+
+/** Raises one alarm for each rule of the platform that has lasting overlaps. */
+export function overlapAlarms(overlaps: readonly TenantOverlap[]): Alarm[] {
+  return [...Map.groupBy(overlaps, ({ platformRule }) => platformRule)].map(([rule, own]) => {
+    const ids = (isStricter: boolean): string =>
+      own.flatMap((one) => (one.isPlatformStricter === isStricter ? one.tenantRule : [])).join(', ');
+    const voiding = ids(true);
+    const voided = ids(false);
+    const effects = [
+      voiding &&
+        `${voiding} can void the terms of the rule ${rule}, and will stop serving what it covers unless you add \`alternatives: [${voiding}]\` to ${rule}`,
+      voided && `the rule ${rule} can void the terms of ${voided}, which will then hold for it too`,
+    ];
+    const about = [`rules[${rule}]`];
+    return alarm('policy-outdated', {
+      about,
+      summary: `tenants' rules keep the overlaps that an older release activated, until the platform's part next changes: ${effects.filter(Boolean).join('; ')}`,
+      remedy: [
+        {
+          setting: `policy:${about.join()}`,
+          note: "make that edit or any other in the platform's part, and activate the policy",
+        },
+      ],
+    });
+  });
 }
 
 export function observingAlarms({ observing }: Pick<PolicySet, 'observing'>, now: number): Alarm[] {

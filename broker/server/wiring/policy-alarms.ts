@@ -5,7 +5,12 @@ import { perTokenKeysIn } from '../../keys/public-keys.ts';
 import { issuerAlarms, issuerKeyAlarms, mlDsaIssuerAlarms } from '../policy/issuer-validity.ts';
 import { approvalAlarms } from '../status/approvals.ts';
 import { lowBudgetAlarms } from '../status/low-budgets.ts';
-import { idleRuleAlarms, observingAlarms, outdatedPolicyAlarms } from '../status/policy-rules.ts';
+import {
+  idleRuleAlarms,
+  observingAlarms,
+  outdatedPolicyAlarms,
+  overlapAlarms,
+} from '../status/policy-rules.ts';
 import { quorumAlarms } from '../status/quorums.ts';
 import { wrongHolderAlarms } from '../status/wrong-holders.ts';
 import type { BrokerComponents } from './parts.ts';
@@ -19,6 +24,7 @@ export function policyAlarms(parts: BrokerComponents): Alarm[] {
     ...approvalAlarms(parts.approvals, now),
     ...quorumAlarms(policy.current, (approver) => freezes.isApproverFrozen(approver)),
     ...outdatedPolicyAlarms(policy.tolerated),
+    ...overlapAlarms(policy.overlaps.first),
     ...profileAlarms(parts, now),
     ...observingAlarms(policy.current, now),
   ];

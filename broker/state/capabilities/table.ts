@@ -6,6 +6,7 @@
 import type { LoadedPolicy } from '../../../policy/load/load.ts';
 import type { CapabilityWithTable } from '../sqlite/first-use-tables.ts';
 import type { CapabilityRow, RowWithTable } from './row.ts';
+import { voidedTenantTerms } from './tenant-overlaps.ts';
 import { reopenedKeys } from './typed-keys.ts';
 
 const TABLE = {
@@ -23,6 +24,11 @@ const TABLE = {
     neededBy: 'no member',
     inPolicy: 'never',
     rollback: { effect: 'warns', uses: reopenedKeys },
+  },
+  'tenant overlaps': {
+    neededBy: 'running members',
+    inPolicy: 'never',
+    rollback: { effect: 'warns', uses: voidedTenantTerms },
   },
 } satisfies Record<string, CapabilityRow> & Record<CapabilityWithTable, RowWithTable>;
 

@@ -32,6 +32,8 @@ export interface Activation {
   readonly differences: readonly string[];
   readonly furtherDifferences: number;
   readonly agreement?: ActivationApproval | undefined;
+  /** Which tenants' rules keep their overlaps with the platform. See `server/policy/overlap-mark.ts`. */
+  readonly lastingOverlaps?: string | undefined;
 }
 
 export interface StagePlan {

@@ -55,6 +55,7 @@ export function serveReviews({ serve, auditRead }: OperatorMethods, services: Re
     return {
       policy,
       administrators: services.administrators(),
+      lastingOverlaps: [...(services.policies().overlaps?.rules ?? [])],
       settings: services.securitySettings(),
       risks: (await services.alarms())
         .filter(({ id }) => ALARM_KINDS[id].isAcceptable)

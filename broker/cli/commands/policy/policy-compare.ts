@@ -5,6 +5,7 @@ import type { Command } from 'commander';
 import { diffPolicyTexts } from '../../../../policy/diff/diff.ts';
 import { foundChanges } from '../../../../policy/diff/diff-access.ts';
 import { diffLines } from '../../../../policy/diff/format-diff.ts';
+import { endingOverlaps } from '../../../../policy/diff/lasting-overlaps.ts';
 import { changeRefusals, readActivePolicy } from '../../../../policy/load/change.ts';
 import { MAX_POLICY_BYTES } from '../../../../policy/load/load.ts';
 import { loadCases, MAX_CASES_BYTES, runCases } from '../../../../policy/replay/cases.ts';
@@ -79,10 +80,12 @@ function addDiff(policy: Command, context: CliContext): void {
       for (const issue of changeRefusals(oldText, newText, { file: next }).slice(0, MAX_ISSUES)) {
         context.warn?.(`a broker refuses this change: ${formatSourceIssue(issue)}`);
       }
-      const text = diffLines(result.diff, passkeyFingerprint)
+      const ending = endingOverlaps(oldText, newText, Date.now());
+      const diff = ending.length === 0 ? result.diff : { ...result.diff, endingOverlaps: ending };
+      const text = diffLines(diff, passkeyFingerprint)
         .map((line) => `${printable(line)}\n`)
         .join('');
-      const report = { ...result.diff, access: foundChanges(result.diff), partialAccess: undefined };
+      const report = { ...diff, access: foundChanges(diff), partialAccess: undefined };
       await write(context.stdout, flags.json === true ? json(report) : text);
     });
 }

@@ -50,8 +50,13 @@ export async function modelIfReadable(
   }
 }
 
-function activePolicy({ policy, administrators }: Access): ReturnType<typeof loadedPolicy> {
-  return loadedPolicy(policy, { file: 'the active policy', administrators, isInForce: true });
+function activePolicy({ policy, administrators, lastingOverlaps }: Access): ReturnType<typeof loadedPolicy> {
+  const { loaded, hash } = loadedPolicy(policy, {
+    file: 'the active policy',
+    administrators,
+    isInForce: true,
+  });
+  return { loaded: { ...loaded, lasting: new Set(lastingOverlaps) }, hash };
 }
 
 const MAX_ROWS = 50;

@@ -204,6 +204,10 @@ async function found(options: ClusterPolicyOptions): Promise<PolicyHolder | unde
   const holder = await openHolder(undefined);
   const text = await compressPolicy((await holder.read(''))!);
   const first = { id: randomUUID(), hash: text.hash, before: '', by: '', why: '', origin: cluster.origin };
-  await store.found({ ...first, way: 'founded', differences: [], furtherDifferences: 0 }, text);
+  const lastingOverlaps = holder.overlaps.mark;
+  await store.found(
+    { ...first, way: 'founded', differences: [], furtherDifferences: 0, lastingOverlaps },
+    text,
+  );
   return holder;
 }

@@ -6,7 +6,7 @@ import type { ChangeApprovals, Clearance } from '../../../approvals/governed-cha
 import { commandName, lastmile } from '../../../common/command-hint.ts';
 import { Failure } from '../../../common/errors/failure.ts';
 import { SerialWork } from '../../../common/serial-work.ts';
-import { requireCapability } from '../../../state/capabilities/members.ts';
+import { membersWithout, requireCapability } from '../../../state/capabilities/members.ts';
 import type { Activation, ActivationRecord, StagePlan } from '../../../state/tables/activation-rows.ts';
 import type { ApprovalStore } from '../../../state/tables/approval-rows.ts';
 import { firstDifferences } from '../activations.ts';
@@ -145,7 +145,7 @@ export class ClusterPolicyChanges {
   /** Chooses the rollout, and returns its commit. */
   #prepare(
     { latest, active }: VerifiedActivations,
-    { bytes, policy, differences, requirement, possibleGain: gain }: PolicyChange,
+    { bytes, policy, differences, requirement, possibleGain: gain, lastingOverlaps }: PolicyChange,
     { by, why, rollout, isAmendment }: ActivationRequest,
   ): (clearance: Clearance) => Promise<Activation> {
     const atOnce = lastmile`policy activate --hash ${policy.hash} --at-once --reason '…'`;
@@ -175,7 +175,7 @@ export class ClusterPolicyChanges {
       const { approval, recheck } = clearance;
       const signed = await signedApproval(this.#options.votes, clearance);
       const agreement = signed && { ...signed, attached };
-      const activation = { ...asked, ...firstDifferences(differences), agreement };
+      const activation = { ...asked, ...firstDifferences(differences), agreement, lastingOverlaps };
       // Do not publish an activation that the other brokers would reject.
       const lack = await this.#options.chain.rejectionReason(active, activation, latest.number + 1);
       if (lack !== undefined) throw new Failure('CONFLICT', lack, { because: 'change-rejected' });
@@ -190,21 +190,25 @@ export class ClusterPolicyChanges {
     return this.#options.chain.read();
   }
 
-  async #target({ hash }: Activation): Promise<PolicyTarget> {
+  async #target(active: Activation): Promise<PolicyTarget> {
     const { chain, holder, approvals, store } = this.#options;
     return {
-      active: await chain.policy(hash),
+      active: await chain.policy(active.hash),
       enforced: holder.current,
       approvals: approvals(),
       isAtomic: false,
-      read: (bytes) => this.#read(bytes, hash),
+      read: (bytes) => this.#read(bytes, active),
       keepProposed: async (bytes) => store.propose(await compressPolicy(bytes)),
     };
   }
 
-  async #read(bytes: Uint8Array, active: string): Promise<PolicyReadResult> {
-    const { texts, holder } = this.#options;
-    const reading = await holder.examine(bytes, await texts.activated(active));
+  async #read(bytes: Uint8Array, { hash, lastingOverlaps }: Activation): Promise<PolicyReadResult> {
+    const { texts, holder, cluster } = this.#options;
+    const keepsOverlaps = membersWithout(cluster, 'tenant overlaps').length > 0;
+    const reading = await holder.examine(bytes, await texts.activated(hash), {
+      lastingOverlaps,
+      keepsOverlaps,
+    });
     if (reading.loaded.issues.length > 0) return reading;
     // Only for a new term, so that a member that has not started yet never blocks other changes.
     for (const term of reading.introduced ?? []) requireCapability(this.#options.cluster, term);

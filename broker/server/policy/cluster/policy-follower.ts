@@ -13,6 +13,7 @@ import {
   type Stage,
 } from '../../../state/tables/activation-rows.ts';
 import type { ActivationNote, PolicyLog } from '../activations.ts';
+import { withOverlaps } from '../overlap-mark.ts';
 import type { PolicyHolder } from '../policy-holder.ts';
 import { compileInSlices, compileWhileServing } from '../reader.ts';
 import { CanaryRun, simulateRecentRequests } from './canary.ts';
@@ -50,12 +51,15 @@ export function activationNoteOf(
   { stage }: ActivationRecord,
   own: string | undefined,
 ): ActivationNote {
-  const { by, why, way, origin, agreement, differences, furtherDifferences } = activation;
+  const { by, why, way, origin, agreement, differences, furtherDifferences, lastingOverlaps } = activation;
   const isBack =
     stage !== undefined && own === stage.activation.hash && activation.hash === stage.activation.before;
-  if (isBack) return { by: 'lastmile', differences: [], cluster: { way: 'went-back', origin } };
+  if (isBack) {
+    return { by: 'lastmile', differences: [], lastingOverlaps, cluster: { way: 'went-back', origin } };
+  }
   return {
     by,
+    lastingOverlaps,
     // The differences are relative to the previous policy, which a broker that was offline may have skipped.
     ...(activation.before === own ? { differences, furtherDifferences } : { differences: [] }),
     cluster: { way, origin, why, ...(agreement === undefined ? {} : { approvalId: agreement.id }) },
@@ -182,7 +186,7 @@ export class PolicyFollower {
     if (isStaged && canary !== undefined) canary.fault ??= await this.#refusal(active, stage, latest);
     const wanted = isStaged && canary?.fault === undefined ? stage.activation : active;
     try {
-      if (wanted.hash !== holder.current.hash) {
+      if (wanted.hash !== holder.current.hash || wanted.lastingOverlaps !== holder.overlaps.mark) {
         const note = {
           ...activationNoteOf(wanted, latest, holder.current.hash),
           approval: this.approvals.get(wanted.id),
@@ -234,12 +238,12 @@ export class PolicyFollower {
     if (refusal !== undefined) return this.abortCanary(canary, refusal);
     const { hash } = stage.activation;
     const activeText = await texts.activated(before.hash);
-    const { loaded } = await holder.examine(await texts.activated(hash), activeText, true);
-    const staged = await compileInSlices(loaded, hash);
+    const { loaded } = await holder.examine(await texts.activated(hash), activeText, { skipsDiff: true });
+    const staged = await compileInSlices(withOverlaps(loaded, stage.activation.lastingOverlaps), hash);
     const active =
       holder.current.hash === before.hash
         ? holder.current
-        : (await compileWhileServing(activeText, {})).policy;
+        : (await compileWhileServing(activeText, {}, before)).policy;
     canary.foreseen = await simulateRecentRequests(audit, { active, staged }, this.#ended.signal);
     cluster.announce();
   }

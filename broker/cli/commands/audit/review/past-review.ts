@@ -78,6 +78,8 @@ export async function reviewAt<Review extends object>(
     frozen: [...frozen],
     granted: [],
     risks: [],
+    // Which overlaps lasted then is not known, so the upper bound is that all did.
+    lastingOverlaps: (written.rules ?? []).map(({ id }) => id),
     settings: {},
     now: at,
     restoredAt: past.restoredAt,

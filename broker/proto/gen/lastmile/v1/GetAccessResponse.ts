@@ -72,6 +72,7 @@ export interface GetAccessResponse {
   'now'?: (string);
   'settings'?: ({[key: string]: string});
   'risks'?: (_lastmile_v1_GetAccessResponse_Risk)[];
+  'lastingOverlaps'?: (string)[];
 }
 
 export interface GetAccessResponse__Output {
@@ -83,4 +84,5 @@ export interface GetAccessResponse__Output {
   'now': (string);
   'settings': ({[key: string]: string});
   'risks': (_lastmile_v1_GetAccessResponse_Risk__Output)[];
+  'lastingOverlaps': (string)[];
 }

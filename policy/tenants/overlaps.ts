@@ -1,0 +1,92 @@
+/** Finds the pairs of a tenant's rule and a rule of the platform in which one holds the other to its terms. */
+
+import { Precedence } from '../decide/precedence.ts';
+import { constraintsOverlap } from '../load/content-overlap.ts';
+import { rulesOverlap } from '../load/lint-rules.ts';
+import type { LoadedPolicy } from '../load/load.ts';
+import type { LoadedRule } from '../load/load-rule.ts';
+import { parseKeyPattern, patternsOverlap } from '../rule/pattern.ts';
+import { isIdOf } from '../tenant.ts';
+
+export interface TenantOverlap {
+  readonly tenantRule: string;
+  readonly platformRule: string;
+  /** True if the platform's rule holds the tenant's. Otherwise only the tenant's holds the platform's. */
+  readonly isPlatformStricter: boolean;
+}
+
+type Rules = Pick<LoadedPolicy, 'rules' | 'tenants'>;
+
+/** Returns the ids of the tenants' rules that have an overlap by their names alone, whatever their terms. */
+export function overlappingRules(policy: Rules): Set<string> {
+  if (policy.tenants.length === 0) return new Set();
+  const search = new OverlapSearch(policy);
+  return new Set(search.tenantRules.filter((rule) => search.find(rule, () => true)).map(({ id }) => id));
+}
+
+/** Lists, for these tenants' rules, the overlaps that can change a decision at `now` or later. */
+export function* overlapsOf(policy: Rules, ids: ReadonlySet<string>, now?: number): Generator<TenantOverlap> {
+  if (ids.size === 0) return;
+  const search = new OverlapSearch(policy);
+  const hasExpired = ({ dynamic }: LoadedRule): boolean =>
+    (dynamic?.schedule.notAfter ?? Infinity) <= (now ?? 0);
+  for (const rule of search.tenantRules.filter(({ id }) => ids.has(id))) {
+    const found = new Set<LoadedRule>();
+    search.find(rule, (other) => {
+      const mayShare = sharedOperations(rule, other).some((operation) =>
+        constraintsOverlap(asCover(rule), asCover(other), operation),
+      );
+      if (mayShare && !hasExpired(rule) && !hasExpired(other)) found.add(other);
+      return false;
+    });
+    for (const other of found) {
+      const isPlatformStricter = search.precedence.holds(other, rule);
+      yield { tenantRule: rule.id, platformRule: other.id, isPlatformStricter };
+    }
+  }
+}
+
+class OverlapSearch {
+  /** As if no overlap lasted. */
+  readonly precedence: Precedence;
+  readonly tenantRules: readonly LoadedRule[];
+  /** The platform's allow rules for each tenant's keys. */
+  readonly #byTenant: readonly (readonly [Rules['tenants'][number], readonly LoadedRule[]])[];
+
+  constructor({ rules, tenants }: Rules) {
+    this.precedence = new Precedence({ tenants });
+    const allows = rules.filter(({ effect }) => effect === 'allow');
+    this.tenantRules = allows.filter((rule) => this.precedence.isOfTenant(rule));
+    const platform = allows.filter((rule) => !this.precedence.isOfTenant(rule));
+    this.#byTenant = tenants.map((tenant) => {
+      const own = { text: '', segments: [...parseKeyPattern(tenant.prefix).segments, '**'], exact: false };
+      return [tenant, platform.filter(({ keys }) => keys.some((key) => patternsOverlap(key, own)))];
+    });
+  }
+
+  /** Returns the first overlapping rule of the platform that `accepts` takes. */
+  find(rule: LoadedRule, accepts: (other: LoadedRule) => boolean): LoadedRule | undefined {
+    const [, platform = []] = this.#byTenant.find(([tenant]) => isIdOf(tenant, rule.id)) ?? [];
+    return platform.find((other) => {
+      if (!this.precedence.holds(other, rule) && !this.precedence.holds(rule, other)) return false;
+      return sharedOperations(rule, other).length > 0 && rulesOverlap(rule, other) && accepts(other);
+    });
+  }
+}
+
+function sharedOperations(a: LoadedRule, b: LoadedRule): LoadedRule['operations'] {
+  return a.operations.filter((operation) => operation !== 'verify' && b.operations.includes(operation));
+}
+
+/** Drops the terms that can keep two rules apart, but exclude no request from a rule's cover. */
+function asCover(rule: LoadedRule): LoadedRule {
+  if (rule.dynamic === undefined) return rule;
+  const { typed, identity } = rule.dynamic;
+  const dynamic = {
+    ...rule.dynamic,
+    networks: undefined,
+    identity: identity && { ...identity, subjects: undefined },
+    typed: { ...typed, ...(typed.ssh && { ssh: { ...typed.ssh, criticalOptions: undefined } }) },
+  };
+  return { ...rule, dynamic };
+}
