@@ -1,7 +1,6 @@
 /** Rewrites a condition as alternatives, each a list of comparisons between an expression and literals. */
 
 import { type ASTNode, evaluate, parse } from '@marcbachmann/cel-js';
-import { LRUCache } from 'lru-cache';
 import { textOf } from './implication.ts';
 
 /** Durations and timestamps are in seconds, and a list of strings is JSON. */
@@ -13,18 +12,22 @@ export interface Literal {
 export interface Comparison {
   /** A field such as `request.jwt.amount`, or else the `textOf` an expression. */
   readonly subject: string;
-  readonly operator: '<' | '<=' | '>' | '>=' | 'in' | 'startsWith';
+  readonly operator: '<' | '<=' | '>' | '>=' | 'in' | TextOperator;
   /** The comparison is true if it is true for one of them. */
   readonly literals: readonly Literal[];
   /** The result that the condition needs. An error is neither. */
   readonly result: boolean;
+  /** The test as written, and the value that it must have. Absent for a fact that is in no condition. */
+  readonly source?: { readonly node: ASTNode; readonly value: boolean };
 }
 
-type Alternatives = readonly (readonly Comparison[])[];
-type Relation = Omit<Comparison, 'result'>;
+type TextOperator = (typeof TEXT_OPERATORS)[number];
+export type Alternatives = readonly (readonly Comparison[])[];
+type Relation = Omit<Comparison, 'result' | 'source'>;
 
 /** No literal contains it, so appending it gives a string that no condition names. */
 export const UNUSED_CHARACTER = '\0';
+const TEXT_OPERATORS = ['startsWith', 'endsWith', 'contains'] as const;
 const MAX_ALTERNATIVES = 64;
 /** Up to here, a number and its neighbours are exact. */
 const MAX_NUMBER = 2 ** 50;
@@ -32,13 +35,27 @@ const MIRRORED = { '<': '>', '<=': '>=', '>': '<', '>=': '<=', in: 'in' } as con
 /** These return one of the types of `Literal`. Other types, such as `uint`, have their own equality. */
 const CONVERSIONS = ['size', 'int', 'double', 'string', 'lowerAscii', 'upperAscii'];
 
-const cache = new LRUCache<string, Alternatives>({ max: 1024 });
+/**
+ * The condition, which must parse, has the value `result` only if all comparisons of some alternative have theirs.
+ * A condition that fails has neither value.
+ */
+export function alternativesOf(condition: string, result: boolean): Alternatives {
+  return expand(parse(condition).ast, result);
+}
 
-/** The condition, which must parse, is true exactly if all comparisons of some alternative have their `result`. */
-export function alternativesOf(condition: string): Alternatives {
-  const alternatives = cache.get(condition) ?? expand(parse(condition).ast, true);
-  cache.set(condition, alternatives);
-  return alternatives;
+/** Returns a comparison that is true. */
+export function fact(
+  subject: string,
+  operator: Comparison['operator'],
+  values: readonly (string | number | boolean)[],
+): Comparison {
+  const literals = values.map((value) => ({ type: typeof value as Literal['type'], value }));
+  return { subject, operator, literals, result: true };
+}
+
+/** Returns the subject of `"item" in list`. */
+export function membership(item: string, list: string): string {
+  return `${JSON.stringify(item)} in ${list}`;
 }
 
 function expand(node: ASTNode, result: boolean): Alternatives {
@@ -52,12 +69,22 @@ function expand(node: ASTNode, result: boolean): Alternatives {
   return left.flatMap((one) => right.map((other) => [...one, ...other]));
 }
 
-function comparisonOf(node: ASTNode, result: boolean): Comparison {
+function comparisonOf(node: ASTNode, value: boolean): Comparison {
+  const source = { node, value };
+  const result = node.op === '!=' ? !value : value;
   const relation = relationOf(node);
-  if (relation !== undefined) return { ...relation, result: node.op === '!=' ? !result : result };
+  if (relation !== undefined) return { ...relation, result, source };
   // Any other test is a boolean of unknown meaning, which still excludes its own negation.
-  const subject = fieldOf(node) ?? textOf(node);
-  return { subject, operator: 'in', literals: [{ type: 'boolean', value: result }], result: true };
+  return { ...fact(testName(node), 'in', [result]), source };
+}
+
+/** Gives `a != b` the name of `a == b`. */
+function testName(node: ASTNode): string {
+  if (node.op === '==' || node.op === '!=') return `==(${node.args.map(textOf).sort()})`;
+  if (node.op !== 'in') return fieldOf(node) ?? textOf(node);
+  const item = literalOf(node.args[0]);
+  const list = fieldOf(node.args[1]);
+  return item?.type === 'string' && list !== undefined ? membership(String(item.value), list) : textOf(node);
 }
 
 function relationOf(node: ASTNode): Relation | undefined {
@@ -74,8 +101,10 @@ function relationOf(node: ASTNode): Relation | undefined {
       return inEitherOrder('in', ...node.args);
     case 'in':
       return node.args[1].op === 'list' ? relate(node.args[0], 'in', node.args[1].args) : undefined;
-    case 'rcall':
-      return node.args[0] === 'startsWith' ? relate(node.args[1], 'startsWith', node.args[2]) : undefined;
+    case 'rcall': {
+      const operator = TEXT_OPERATORS.find((name) => name === node.args[0]);
+      return operator && relate(node.args[1], operator, node.args[2]);
+    }
     default:
       return undefined;
   }
@@ -98,18 +127,23 @@ function relate(
 
 function conversionOf(node: ASTNode): string | undefined {
   if (node.op !== 'call' && node.op !== 'rcall') return undefined;
-  return CONVERSIONS.includes(node.args[0]) ? textOf(node) : undefined;
+  if (!CONVERSIONS.includes(node.args[0])) return undefined;
+  const argument = node.op === 'call' ? node.args[1][0] : node.args[1];
+  const field = argument && fieldOf(argument);
+  return field === undefined ? textOf(node) : `${node.args[0]}(${field})`;
 }
 
 /** Spells `a["b"]` as `a.b`. */
-function fieldOf(node: ASTNode): string | undefined {
+export function fieldOf(node: ASTNode): string | undefined {
   if (node.op === 'id') return node.args;
   if (node.op !== '.' && node.op !== '[]') return undefined;
   const parent = fieldOf(node.args[0]);
   if (parent === undefined) return undefined;
   const step = node.args[1];
   const name = typeof step === 'string' ? step : literalOf(step)?.value;
-  return typeof name === 'string' && /^\w+$/.test(name) ? `${parent}.${name}` : `${parent}[${textOf(step)}]`;
+  if (typeof name === 'string' && /^\w+$/.test(name)) return `${parent}.${name}`;
+  const isIndex = typeof step !== 'string' && step.op === 'value' && typeof step.args === 'bigint';
+  return `${parent}[${isIndex ? step.args : textOf(step)}]`;
 }
 
 function literalOf(node: ASTNode): Literal | undefined {

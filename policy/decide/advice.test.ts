@@ -40,10 +40,9 @@ function advice(terms, isEmergency = false) {
   return decision.missing;
 }
 
-function warnings(operation, ...rules) {
-  const check = checkPolicy(text(operation, ...rules), { now: NOW });
-  expect(check.issues).toEqual([]);
-  return check.warnings.map(({ message }) => message).join('\n');
+function complaints(operation, ...rules) {
+  const { issues, warnings } = checkPolicy(text(operation, ...rules), { now: NOW });
+  return [...issues, ...warnings].map(({ message }) => message).join('\n');
 }
 
 it.each([
@@ -85,9 +84,10 @@ it.each([
   [true, 'sign-jwt', 'jwt: { issuers: [a] }', 'jwt: { audiences: [b] }'],
   [true, 'sign-jwt, sign-dsse', 'jwt: { audiences: [a] }', 'jwt: { audiences: [b] }'],
 ])(
-  "warns that one rule bypasses another's approval only if they overlap (warns: %s; operation: %s; rule: %s; approval rule: %s)",
+  "refuses a rule that bypasses another's approval only if they overlap (refuses: %s; operation: %s; rule: %s; approval rule: %s)",
   (isBypass, operation, free, guarded) => {
-    expect(warnings(operation, free, `${guarded}, ${QUORUM}`).includes('bypasses')).toBe(isBypass);
+    const expected = isBypass ? /without its quorum/ : /^$/;
+    expect(complaints(operation, free, `${guarded}, ${QUORUM}`)).toMatch(expected);
   },
 );
 
@@ -99,6 +99,6 @@ it('a denial names the ticket of an emergency rule only to a caller that asks fo
 
 it('`policy check` does not call an ordinary rule the bypass of an emergency rule', () => {
   const inHours = 'windows: [{ zone: UTC, from: "08:00", to: "18:00" }]';
-  expect(warnings('sign', inHours, `${TICKET}, ${EMERGENCY}`)).toBe('');
-  expect(warnings('sign', inHours, `${TICKET}, ${QUORUM}`)).toContain('bypasses');
+  expect(complaints('sign', inHours, `${TICKET}, ${EMERGENCY}`)).toBe('');
+  expect(complaints('sign', inHours, `${TICKET}, ${QUORUM}`)).toContain('may allow requests');
 });

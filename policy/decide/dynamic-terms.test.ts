@@ -169,7 +169,7 @@ describe('the list of matching allow rules (`alternatives`) in a decision', () =
   const limit = 'limits: [{max: 5, per: 1s, by: workload}]';
   it('lists rules without limits first, then sorts by id, regardless of file order', () => {
     const rules = [
-      `{id: a-costs, ${OK}, ${limit}}`,
+      `{id: a-costs, ${OK}, ${limit}, alternatives: [b-free, c-free, d-closed]}`,
       `{id: c-free, ${OK}, when: 'true'}`,
       `{id: b-free, ${OK}, not-after: "2027-01-01T00:00:00Z"}`,
       `{id: d-closed, ${OK}, not-before: "2027-01-01T00:00:00Z"}`,
@@ -180,7 +180,9 @@ describe('the list of matching allow rules (`alternatives`) in a decision', () =
   });
 
   it('omits alternatives if an unconditional rule without limits matches', () => {
-    expect(policySet(`{id: a, ${OK}, ${limit}}`, `{id: b, ${OK}}`).decide(asked())).toEqual({
+    expect(
+      policySet(`{id: a, ${OK}, ${limit}, alternatives: [b]}`, `{id: b, ${OK}}`).decide(asked()),
+    ).toEqual({
       effect: 'allow',
       rule: 'b',
       policyHash: 'h',

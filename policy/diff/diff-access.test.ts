@@ -25,7 +25,8 @@ const rule = (id, terms = {}) => ({
 
 function policy(rules, more = {}) {
   const document = { version: 1, approvers, groups: { g: ['p0', 'p1'] }, rules, ...more };
-  const text = readPolicyText(Buffer.from(JSON.stringify(document)));
+  // A stored policy may have rules that overlap without `alternatives`.
+  const text = readPolicyText(Buffer.from(JSON.stringify(document)), { isInForce: true });
   expect(text.loaded.issues).toEqual([]);
   return text;
 }

@@ -189,10 +189,14 @@ describe('diffLines', () => {
       const free = (to: string) => ({ ...SIGNS, id: 'free', windows: [{ zone: 'UTC', from: '08:00', to }] });
       const gain = (before: object[], after: object[]) =>
         lines(file(before, people), file(after, people)).find((line) => line.includes(' gains '));
+      const beside = (strict: object, to: string) => [
+        { ...strict, alternatives: ['free'] },
+        { ...free(to), alternatives: [settles.id] },
+      ];
       const longer = { ...settles, quorum: { ...settles.quorum, within: '1h' } };
-      expect(gain([settles], [settles, free('17:00')])).toContain('without approval');
-      expect(gain([settles, free('17:00')], [settles, free('18:00')])).toContain('without approval');
-      expect(gain([settles, free('18:00')], [longer, free('17:00')])).not.toContain('without approval');
+      expect(gain([settles], beside(settles, '17:00'))).toContain('without approval');
+      expect(gain(beside(settles, '17:00'), beside(settles, '18:00'))).toContain('without approval');
+      expect(gain(beside(settles, '18:00'), beside(longer, '17:00'))).not.toContain('without approval');
       expect(gain([free('17:00')], [free('18:00')])).not.toContain('without approval');
     });
 

@@ -22,7 +22,8 @@ const entry = (settings = {}) => ({ keys: [{ id: 'e', keys: ['k/*'], owner: 'tea
 function text(sections) {
   const document = { version: 1, approvers: [ann, bob], groups: { g: ['ann', 'bob'] }, ...sections };
   const files = sections.tenants ? '\n--- # tenant t\n' : '';
-  const read = readPolicyText(Buffer.from(JSON.stringify(document) + files));
+  // A stored policy may have rules that overlap without `alternatives`.
+  const read = readPolicyText(Buffer.from(JSON.stringify(document) + files), { isInForce: true });
   expect(read.loaded.issues).toEqual([]);
   return read;
 }

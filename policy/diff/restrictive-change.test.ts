@@ -79,7 +79,7 @@ it.each<[string, object, object, string]>([
   ['re-enabling raw signing', [jwt(), rule()], [rule()], 'may allow raw signing'],
   [
     'removing a guarded rule that overlaps another',
-    [jwt({ guards }), jwt({ id: 'k' })],
+    [jwt({ guards, alternatives: ['k'] }), jwt({ id: 'k' })],
     [jwt({ id: 'k' })],
     '`k` may allow',
   ],

@@ -13,6 +13,7 @@ import {
   type PolicyOptions,
   refusedPolicy,
 } from './load.ts';
+import { refuseNewOverlaps } from './new-overlaps.ts';
 import { type PolicyText, policyTextOf } from './policy-text.ts';
 
 export interface PolicyComparison {
@@ -26,7 +27,7 @@ export interface PolicyComparison {
 }
 
 /** The checks that need both policies. Each gets two valid ones, and refuses the change with `report.refuse`. */
-const CHANGE_CHECKS: readonly ((change: PolicyComparison) => void)[] = [];
+const CHANGE_CHECKS: readonly ((change: PolicyComparison) => void)[] = [refuseNewOverlaps];
 
 /** A file can have too many findings of these kinds to list. Once it has one, one of `CHANGE_CHECKS` finds the new ones. */
 const KINDS_WITH_CHANGE_CHECK: ReadonlySet<string | undefined> = new Set(['overlap']);

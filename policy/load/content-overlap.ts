@@ -9,18 +9,34 @@ import type { LoadedRule } from './load-rule.ts';
 /** Undefined allows any value. */
 type Globs = readonly string[] | undefined;
 
+interface ContentList {
+  readonly globs: Globs;
+  /** The name under which a condition reads the value, if it is a single one. */
+  readonly field?: string;
+}
+
 /** For each operation, the lists that all of its content must match. */
-const REQUIRED: { readonly [name in Operation]?: (typed: TypedConstraints) => Globs[] } = {
-  'sign-jwt': ({ jwt }) => [jwt?.issuers, jwt?.subjects, jwt?.audiences, jwt?.types],
-  'sign-certificate': ({ certificate }) => [certificate?.profiles],
-  'sign-dsse': ({ dsse }) => [dsse?.payloadTypes, dsse?.predicateTypes, dsse?.subjects],
+const REQUIRED: { readonly [name in Operation]?: (typed: TypedConstraints) => ContentList[] } = {
+  'sign-jwt': ({ jwt }) => [
+    { globs: jwt?.issuers, field: 'request.jwt.iss' },
+    { globs: jwt?.subjects, field: 'request.jwt.sub' },
+    { globs: jwt?.audiences },
+    { globs: jwt?.types, field: 'request.jwt.header.typ' },
+  ],
+  'sign-certificate': ({ certificate }) => [{ globs: certificate?.profiles, field: 'request.x509.profile' }],
+  'sign-dsse': ({ dsse }) => [
+    { globs: dsse?.payloadTypes, field: 'request.dsse.payloadType' },
+    { globs: dsse?.predicateTypes, field: 'request.dsse.predicateType' },
+    { globs: dsse?.subjects },
+  ],
   'sign-ssh-certificate': ({ ssh }) => [
-    ssh?.principals,
-    ssh?.types ?? [DEFAULT_SSH_TYPE],
+    { globs: ssh?.principals },
+    { globs: ssh?.types ?? [DEFAULT_SSH_TYPE], field: 'request.ssh.type' },
     // A certificate has a critical option exactly if the rule lists it.
     ...['force-command', 'source-address', 'verify-required'].map((name) => {
       const listed = ssh?.criticalOptions?.filter((option) => option.split('=')[0] === name) ?? [];
-      return listed.length === 0 ? [''] : listed.map((option) => (option === name ? `${name}=` : option));
+      const values = listed.map((option) => (option === name ? `${name}=` : option));
+      return { globs: values.length === 0 ? [''] : values };
     }),
   ],
 };
@@ -35,11 +51,12 @@ export function contentOverlaps(a: LoadedRule, b: LoadedRule): boolean {
 
 /** False only if the rules' constraints on the content of this operation exclude each other. */
 export function constraintsOverlap(a: LoadedRule, b: LoadedRule, operation: Operation): boolean {
-  const theirs = requiredLists(b, operation);
-  return requiredLists(a, operation).every((globs, i) => listsOverlap(globs, theirs[i]));
+  const theirs = contentLists(b, operation);
+  return contentLists(a, operation).every(({ globs }, i) => listsOverlap(globs, theirs[i]?.globs));
 }
 
-function requiredLists({ dynamic }: LoadedRule, operation: Operation): Globs[] {
+/** Returns the same lists, in the same order, for every rule. */
+export function contentLists({ dynamic }: LoadedRule, operation: Operation): ContentList[] {
   return REQUIRED[operation]?.(dynamic?.typed ?? {}) ?? [];
 }
 

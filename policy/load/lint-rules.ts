@@ -10,7 +10,6 @@ import type { Report } from '../source/report.ts';
 import { quoteSource } from '../source/source-issue.ts';
 import type { LoadedRule } from './load-rule.ts';
 import { MAX_COVER_CHECKS, type RuleSearch, ruleSearch, warnOfIncomplete } from './rule-search.ts';
-import { findPair, type TermOverlaps } from './term-overlap.ts';
 import { isTypedOnlyRule } from './typed-only.ts';
 
 export interface KnownNames {
@@ -31,7 +30,6 @@ export interface KnownNames {
 interface LintContext extends KnownNames {
   readonly now?: number | undefined;
   readonly report: Report;
-  readonly overlaps: TermOverlaps;
 }
 
 // Four years cover weekdays and exceptions. An annual date takes 28 years to fall on every weekday.
@@ -51,10 +49,6 @@ export function lintRules(rules: readonly LoadedRule[], context: LintContext): v
   const findAllow = ruleSearch(unconditional, both, incomplete('rules without effect'));
   const typed = rules.filter((rule) => rule.effect === 'allow' && rule.operations.some(isTyped));
   warnOfRawSigning(rules, ruleSearch(typed, ['keys'], incomplete('refused raw signing')), context.report);
-  // An emergency rule exists to overlap the ordinary ones: it serves what they refuse.
-  const approved = rules.filter((rule) => rule.dynamic?.quorum?.emergency === false);
-  const unapproved = rules.filter(allowsWithoutApproval);
-  warnOfQuorumBypass(approved, ruleSearch(unapproved, both, incomplete('quorum bypasses')), context);
   const hasExceptions = rules.some(({ dynamic }) => dynamic?.exceptsEmergency);
   const keys = context.knownKeys?.map((name) => name.split('/'));
   const workloads = context.knownWorkloads?.map((id) => id.slice('spiffe://'.length).split('/'));
@@ -106,32 +100,8 @@ function warnOfNoEffect(rule: LoadedRule, findAllow: RuleSearch, report: Report)
   }
 }
 
-function allowsWithoutApproval({ effect, dynamic }: LoadedRule): boolean {
-  return effect === 'allow' && dynamic?.quorum === undefined && !dynamic?.isEmergency;
-}
-
 function isTyped(operation: Operation): boolean {
   return (TYPED_OPERATIONS as readonly Operation[]).includes(operation);
-}
-
-/** Warns if a rule without a quorum allows requests for which another rule requires approval. */
-function warnOfQuorumBypass(
-  approved: readonly LoadedRule[],
-  findUnapproved: RuleSearch,
-  { overlaps, report }: LintContext,
-): void {
-  for (const rule of approved) {
-    const pair = findPair(findUnapproved, rule, (other) =>
-      rulesOverlap(rule, other) ? overlaps.between([rule], [other], 'same caller') : undefined,
-    );
-    if (pair === undefined) continue;
-    const quorum = `the quorum of the rule \`${rule.id}\``;
-    const finding =
-      pair.overlap === 'certain'
-        ? `bypasses ${quorum}: it allows some of the same requests without approval`
-        : `may bypass ${quorum}: it needs no approval, and this check cannot tell whether both rules allow the same request`;
-    report.warn(['rules', rule.index, 'quorum'], `the rule \`${pair.b.id}\` ${finding}`);
-  }
 }
 
 function warnOfRawSigning(rules: readonly LoadedRule[], findTyped: RuleSearch, report: Report): void {

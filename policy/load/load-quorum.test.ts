@@ -1,14 +1,12 @@
 import { describe, expect, it } from 'vitest';
 import {
   ANNA,
-  file,
   GROUPS,
   load,
   NOW,
   PEOPLE,
   policyOf,
   QUORUM,
-  RULE,
   refusals,
   SETTLE,
   sshLine,
@@ -188,16 +186,6 @@ describe('quorum warnings', () => {
     expect(warnings(policyOf({ ...QUORUM, methods: ['jws', 'webauthn'] }))).toEqual([
       expect.stringContaining('no approver in treasury has a key for `webauthn`'),
     ]);
-  });
-  it('warns about a rule that bypasses the quorum', () => {
-    const around = {
-      ...RULE,
-      id: 'around',
-      workloads: ['spiffe://example.org/**'],
-      when: 'request.bytes < 10',
-    };
-    const bytes = file({ approvers: PEOPLE, groups: GROUPS, rules: [{ ...RULE, quorum: QUORUM }, around] });
-    expect(warnings(bytes)).toEqual([expect.stringContaining('the rule `around` bypasses the quorum')]);
   });
 });
 

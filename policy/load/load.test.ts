@@ -37,7 +37,8 @@ rules:
     certificate: { profiles: [web] }
     dsse: { predicateTypes: ["https://slsa.dev/provenance/v1"] }
     limits: [{ max: 5, per: 1s, by: workload, burst: 2 }, { max: 100, per: 1d, by: key }, { max: 10000, per: life, by: rule }]
-  - { id: guarded, ${JWT}, guards: [{ monotonic: request.jwt.seq }] }
+    alternatives: [guarded]
+  - { id: guarded, ${JWT}, guards: [{ monotonic: request.jwt.seq }], alternatives: [all] }
   - { id: trial, ${OK}, mode: observe, until: "2026-12-01T00:00:00Z", when: 'request.bytes < 10' }
   - { id: no, effect: deny, ${OK}, except-operations: [sign-jwt, sign-certificate, sign-dsse], windows: [{ zone: UTC }], when: 'connection.peerAddress == ""' }
 `;

@@ -25,11 +25,11 @@ import { groupsField } from '../terms/written-seats.ts';
 import { checkAlternatives } from './check-alternatives.ts';
 import { checkDenials } from './check-denials.ts';
 import { checkGuessLimits } from './check-guess-limits.ts';
+import { checkOverlaps } from './check-overlaps.ts';
 import { checkRunClaims } from './check-run-claims.ts';
 import { RuleCompactor } from './compact-rules.ts';
 import { warnOfUnguardedMethods } from './lifecycle-guards.ts';
 import { loadLimitUsers } from './limit-users.ts';
-import { warnOfAlternatives } from './lint-alternatives.ts';
 import { type KnownNames, lintRules } from './lint-rules.ts';
 import { type LoadedKeyTerms, loadKeyTerms } from './load-keys.ts';
 import { loadProfile } from './load-profile.ts';
@@ -45,7 +45,6 @@ import {
 } from './load-roles.ts';
 import { type LoadedRule, loadRule } from './load-rule.ts';
 import { checkPeople } from './people.ts';
-import { TermOverlaps } from './term-overlap.ts';
 
 export interface PolicyOptions extends KnownNames, PolicyFileNames {
   /** The administrators' SPIFFE IDs from lastmile.yaml. Each may call every Admin and Audit method. */
@@ -203,11 +202,10 @@ export function loadWithFindings(composed: ComposedPolicy, options: PolicyOption
     checkRunClaims(rules, approvers, options.evidenceSources, report);
   }
   if (report.issues.length > 0) return refusedPolicy(withLikelyCauses(report.issues, composed.nearMisses));
+  checkOverlaps(rules, tenantOf, options.now, report);
   warnOfUnguardedMethods(lifecycle, report);
   const limitUsers = loadLimitUsers([...limits.keys()], rules, report);
-  const overlaps = new TermOverlaps(rules, options.now);
-  lintRules(rules, { ...options, report, overlaps });
-  warnOfAlternatives(rules, tenantOf, overlaps, report);
+  lintRules(rules, { ...options, report });
   checkDenials(rules, tenants, options.now, report);
   return {
     issues: [],

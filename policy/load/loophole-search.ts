@@ -57,7 +57,7 @@ export class LoopholeSearch {
     const wanted: LoadedRule = { ...denial, operations: [operation], algorithms };
     const applying = withoutRequestTests(wanted);
     const isOpenTo = (rule: LoadedRule): boolean =>
-      this.#mayShare(applying, rule) && !this.#isClosed(wanted, operation, rule);
+      this.#mayShare(applying, rule, operation) && !this.#isClosed(wanted, operation, rule);
     if (this.#tenants === undefined) {
       return isOpenTo(anyRule(wanted, wanted)) ? [{ kind: 'platform', id: '' }] : [];
     }
@@ -73,10 +73,8 @@ export class LoopholeSearch {
     return openers;
   }
 
-  #mayShare(denial: LoadedRule, allow: LoadedRule): boolean {
-    return (
-      rulesOverlap(denial, allow) && this.#overlaps.between([denial], [allow], 'same caller') !== undefined
-    );
+  #mayShare(denial: LoadedRule, allow: LoadedRule, operation: Operation): boolean {
+    return rulesOverlap(denial, allow) && this.#overlaps.mayShareInWindows(denial, allow, operation);
   }
 
   #isClosed(wanted: LoadedRule, operation: Operation, allow: LoadedRule): boolean {

@@ -1,10 +1,13 @@
-/** Finds a rule that overlaps another, within a bound that it reports when it is reached. */
+/** Finds the rules that may share a key or a workload with another, without visiting the rest. */
 
-import type { Pattern } from '../rule/pattern.ts';
+import { LRUCache } from 'lru-cache';
+import { PatternSearch } from '../rule/pattern-search.ts';
+import { type Filter, findInAll, MANY, Postings } from '../rule/postings.ts';
 import type { Report } from '../source/report.ts';
 import type { LoadedRule } from './load-rule.ts';
 
 export const MAX_COVER_CHECKS = 200_000;
+const WIDE_FILTERS_CACHED = 256;
 
 type Side = 'keys' | 'workloads';
 
@@ -14,8 +17,73 @@ export type RuleSearch = (
   matches: (other: LoadedRule) => boolean,
 ) => LoadedRule | undefined;
 
+export class RuleIndex {
+  readonly #rules: readonly LoadedRule[];
+  readonly #sides: readonly Side[];
+  readonly #searches = new Map<Side, PatternSearch>();
+  readonly #wideFilters = new LRUCache<string, Filter>({ max: WIDE_FILTERS_CACHED });
+
+  /** @param sides on each of these, a match must share a name with the rule */
+  constructor(rules: readonly LoadedRule[], sides: readonly Side[]) {
+    this.#rules = rules;
+    this.#sides = sides;
+  }
+
+  /**
+   * Returns the first rule that `matches` accepts. It may also be asked about a few rules that share no name.
+   * @param more further filters, on positions in the list of rules
+   */
+  find(
+    rule: LoadedRule,
+    matches: (other: LoadedRule) => boolean,
+    more: Iterable<Filter> = [],
+  ): LoadedRule | undefined {
+    const rules = this.#rules;
+    if (rules.length <= 1) return rules.find(matches);
+    const position = findInAll(this.#filtersOf(rule, more), rules.length, (i) => {
+      const other = rules[i];
+      return other !== undefined && matches(other);
+    });
+    return position === undefined ? undefined : rules[position];
+  }
+
+  /** Leaves a side that overlaps many patterns for last, because a cheaper filter usually makes it needless. */
+  *#filtersOf(rule: LoadedRule, more: Iterable<Filter>): Generator<Filter> {
+    const wide: Side[] = [];
+    // A rule for `random` has no keys.
+    for (const side of this.#sides.filter((one) => rule[one].length > 0)) {
+      const filter = this.#searchOf(side).filter(rule[side], MANY * rule[side].length);
+      if (filter === undefined) wide.push(side);
+      else yield filter;
+    }
+    yield* more;
+    for (const side of wide) yield this.#wideFilter(rule, side);
+  }
+
+  #wideFilter(rule: LoadedRule, side: Side): Filter {
+    const name = rule[side].map(({ text }) => text).join();
+    const known = this.#wideFilters.get(name);
+    if (known !== undefined) return known;
+    const parts = this.#searchOf(side).filter(rule[side], Number.POSITIVE_INFINITY) ?? [];
+    const merged = new Postings();
+    findInAll([parts], this.#rules.length, (i) => {
+      merged.add(i);
+      return false;
+    });
+    this.#wideFilters.set(name, [merged]);
+    return [merged];
+  }
+
+  #searchOf(side: Side): PatternSearch {
+    return this.#searches.getOrInsertComputed(
+      side,
+      () => new PatternSearch(this.#rules.map((one) => one[side])),
+    );
+  }
+}
+
 /**
- * @param sides on each of these, a match must share a name with the rule
+ * Like `RuleIndex.find`, but finds nothing more once it has tried `MAX_COVER_CHECKS` rules.
  * @param onIncomplete is called once, with the first rule that was not compared
  */
 export function ruleSearch(
@@ -23,29 +91,12 @@ export function ruleSearch(
   sides: readonly Side[],
   onIncomplete: (rule: LoadedRule) => void,
 ): RuleSearch {
-  const index = new Map<string, LoadedRule[]>();
-  for (const rule of candidates) {
-    for (const side of sides) {
-      const entries = new Set(rule[side].flatMap(entriesOf));
-      for (const entry of entries) index.getOrInsert(`${side} ${entry}`, []).push(rule);
-    }
-  }
+  const index = new RuleIndex(candidates, sides);
   let remaining = MAX_COVER_CHECKS;
   return (rule, matches) => {
-    if (remaining < 0 || candidates.length === 0) return undefined;
-    let fewest = [candidates];
-    for (const side of sides) {
-      const entries = new Set(rule[side].flatMap(overlappingEntries));
-      if (entries.size === 0) continue;
-      const lists = [...entries].map((entry) => index.get(`${side} ${entry}`) ?? []);
-      if (sizeOf(lists) < sizeOf(fewest)) fewest = lists;
-    }
-    remaining -= sizeOf(fewest);
-    if (remaining >= 0)
-      return fewest
-        .flat()
-        .sort((a, b) => a.index - b.index)
-        .find(matches);
+    if (remaining < 0) return undefined;
+    const found = index.find(rule, (other) => --remaining < 0 || matches(other));
+    if (remaining >= 0) return found;
     onIncomplete(rule);
     return undefined;
   };
@@ -58,32 +109,4 @@ export function warnOfIncomplete(what: string, report: Report): (rule: LoadedRul
       ['rules', index, 'id'],
       `the check for ${what} is incomplete: it stopped at this rule, because too many rules may overlap`,
     );
-}
-
-/** Returns the paths down to the pattern's first wildcard. For `a/b/*`, they are ``, `/a` and `/a/b`. */
-function literalPaths({ segments }: Pattern): string[] {
-  const paths = [''];
-  for (const segment of segments) {
-    if (segment.includes('*')) break;
-    paths.push(`${paths.at(-1)}/${segment}`);
-  }
-  return paths;
-}
-
-/** Returns the index entries that list the pattern. */
-function entriesOf(pattern: Pattern): string[] {
-  const paths = literalPaths(pattern);
-  const own = `${pattern.exact ? 'name' : 'wildcard'} ${paths.at(-1)}`;
-  return [own, ...paths.map((path) => `below ${path}`)];
-}
-
-/** Returns the index entries that together list every pattern that may overlap this one. */
-function overlappingEntries(pattern: Pattern): string[] {
-  const paths = literalPaths(pattern);
-  if (pattern.exact) return [`name ${paths.at(-1)}`, ...paths.map((path) => `wildcard ${path}`)];
-  return [`below ${paths.at(-1)}`, ...paths.slice(0, -1).map((path) => `wildcard ${path}`)];
-}
-
-function sizeOf(lists: readonly (readonly LoadedRule[])[]): number {
-  return lists.reduce((sum, { length }) => sum + length, 0);
 }

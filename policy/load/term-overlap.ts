@@ -1,158 +1,204 @@
-/** Decides whether one request can meet the terms of two rules. It only words warnings: no decision or error uses it. */
+/** Decides whether one request may match two rules. Only "no" is proven, and the loader's refusals rest on it. */
 
-import { conditionOverlap } from '../condition/condition-overlap.ts';
+import { type Alternatives, alternativesOf, type Comparison, fact } from '../condition/comparisons.ts';
+import { mayAllHold } from '../condition/condition-overlap.ts';
+import { namesMayFit, type Region, type Regions } from '../condition/name-overlap.ts';
 import { canonical } from '../names/canonical.ts';
-import { type Overlap, overlapOfAll, overlapOfAny, type Steps } from '../names/overlap.ts';
-import { coveredOperations, OPERATION_ALGORITHMS, type Operation } from '../operations.ts';
-import { patternsOverlap } from '../rule/pattern.ts';
+import type { Steps } from '../names/overlap.ts';
+import type { Operation } from '../operations.ts';
+import { type Pattern, patternCovers, patternsOverlap } from '../rule/pattern.ts';
+import { literalAt } from '../rule/pattern-search.ts';
 import { scheduleOverlap } from '../rule/schedule-overlap.ts';
-import type { Schedule } from '../rule/windows.ts';
+import { isAlwaysOpen, type Schedule } from '../rule/windows.ts';
 import { networkSetOf } from '../terms/networks.ts';
-import { constraintsOverlap } from './content-overlap.ts';
+import { constraintsOverlap, contentLists } from './content-overlap.ts';
 import type { LoadedRule } from './load-rule.ts';
-import { type RuleSearch, ruleSearch } from './rule-search.ts';
+import { RuleIndex } from './rule-search.ts';
 
-/** Each bounds one policy's comparisons to the order of a second. */
-const MAX_CONDITION_STEPS = 5_000_000;
+/** A step takes about a microsecond. Each pair has its own bound, so that its answer depends on no other pair. */
+const MAX_STEPS_PER_PAIR = 100_000;
+/** Bounds all comparisons of windows to the order of a second. */
 const MAX_SCHEDULE_STEPS = 50_000_000;
-const STEPS_PER_PAIR = 20;
-const CLAIMS = /\bclaims\b/;
-const CALLER = /\b(?:claims|workload|actor|subject|evidence|connection)\b/;
+const PATTERN_PAIRS_PER_STEP = 20;
+const ANY_NAME: Region = [];
+const NAMED_CLAIM = /^claims\.(\w+)(?:\.\w+)?$/;
 
-/** Compares rules of one valid policy, whose keys and workloads the caller has already compared. */
+/** Compares rules as if their windows were open. `evidence`, `proof` and `context` are the caller's choice. */
 export class TermOverlaps {
+  /** The steps that all comparisons have taken. */
+  spent = 0;
   readonly #now: number;
-  readonly #conditionSteps: Steps = { left: MAX_CONDITION_STEPS };
+  readonly #denies: RuleIndex;
+  readonly #conditions = new Map<string, Alternatives>();
   readonly #scheduleSteps: Steps = { left: MAX_SCHEDULE_STEPS };
-  /** `RuleCompactor` gives equal schedules the same object. */
-  readonly #ofSchedules = new Map<Schedule | undefined, Map<Schedule | undefined, Overlap>>();
-  readonly #findDeny: RuleSearch;
-  #isDenySearchCut = false;
+  readonly #openTogether = new Map<Schedule | undefined, Map<Schedule | undefined, boolean>>();
 
+  /**
+   * @param rules the deny rules among these can close an overlap
+   * @param now earlier overlaps do not count
+   */
   constructor(rules: readonly LoadedRule[], now = 0) {
     this.#now = now;
-    const denies = rules.filter(({ effect }) => effect === 'deny');
-    this.#findDeny = ruleSearch(denies, ['keys', 'workloads'], () => {
-      this.#isDenySearchCut = true;
-    });
+    this.#denies = new RuleIndex(rules.filter(dependsOnlyOnCondition), ['keys', 'workloads']);
   }
 
   /**
-   * Returns the first of `ours` and of `theirs` that may allow the same request. The rules of one list must have the
-   * same operations and typed constraints.
+   * The caller has checked that both rules have the operation. A rule whose condition fails does not match.
+   * @param also a further condition that the request must meet
    */
-  between(
-    ours: readonly LoadedRule[],
-    theirs: readonly LoadedRule[],
-    callers: 'same caller' | 'any callers',
-  ): FoundPair | undefined {
-    for (const a of ours) {
-      for (const b of theirs) {
-        if (sharedOperations(a, b).length === 0) return undefined;
-        const overlap = callers === 'any callers' ? this.#of(a, b, CALLER) : this.#ofOneCaller(a, b);
-        if (overlap !== 'none') return { a, b, overlap };
-      }
-    }
-    return undefined;
+  mayShare(a: LoadedRule, b: LoadedRule, operation: Operation, also: Alternatives = [[]]): boolean {
+    const steps = { left: MAX_STEPS_PER_PAIR };
+    const mayShare =
+      shareTime(a, b, this.#now) &&
+      shareCaller(a, b) &&
+      constraintsOverlap(a, b, operation) &&
+      this.#mayShareNames(a, b, operation, also, steps);
+    this.spent += 1 + MAX_STEPS_PER_PAIR - steps.left;
+    return mayShare;
   }
 
-  #ofOneCaller(a: LoadedRule, b: LoadedRule): Overlap {
-    return shareAddress(a, b) ? this.#of(a, b) : 'none';
-  }
-
-  /** @param unshared matches the expressions that may have another value under each rule */
-  #of(a: LoadedRule, b: LoadedRule, unshared: RegExp | undefined = unsharedClaims(a, b)): Overlap {
-    const steps = this.#conditionSteps;
-    steps.left -= STEPS_PER_PAIR;
-    return overlapOfAny(sharedOperations(a, b), steps, (operation) => {
-      const conditions = conditionOverlap(a.dynamic?.when, b.dynamic?.when, { operation, unshared, steps });
-      if (conditions === 'none') return 'none';
-      const overlap = overlapOfAll([conditions, this.#inTime(a, b)]);
-      if (overlap !== 'certain') return overlap;
-      if (otherTermsMayConflict(a, b) || !shareAlgorithm(a, b, operation)) return 'possible';
-      return this.#mayBeDenied(a, b, operation) ? 'possible' : 'certain';
-    });
-  }
-
-  #inTime({ dynamic: a }: LoadedRule, { dynamic: b }: LoadedRule): Overlap {
-    return this.#ofSchedules
-      .getOrInsert(a?.schedule, new Map())
-      .getOrInsertComputed(b?.schedule, () =>
-        scheduleOverlap(a?.schedule, b?.schedule, this.#now, this.#scheduleSteps),
+  /** Like `mayShare`, but the rules' windows must also be open at one time. */
+  mayShareInWindows(a: LoadedRule, b: LoadedRule, operation: Operation): boolean {
+    if (!this.mayShare(a, b, operation)) return false;
+    // `RuleCompactor` gives equal schedules the same object.
+    const ours = a.dynamic?.schedule;
+    return this.#openTogether
+      .getOrInsert(ours, new Map())
+      .getOrInsertComputed(
+        b.dynamic?.schedule,
+        (theirs) => scheduleOverlap(ours, theirs, this.#now, this.#scheduleSteps) !== 'none',
       );
   }
 
-  #mayBeDenied(a: LoadedRule, b: LoadedRule, operation: Operation): boolean {
-    const deny = this.#findDeny(
-      a,
-      (one) => coveredOperations(one).includes(operation) && shareNames(one, a) && shareNames(one, b),
+  /** Returns the ways in which the rule's condition can have this value. */
+  alternativesOf({ dynamic }: LoadedRule, result: boolean): Alternatives {
+    const when = dynamic?.when;
+    if (when === undefined) return result ? [[]] : [];
+    const all = this.#conditions.getOrInsertComputed(`${result} ${when}`, () => alternativesOf(when, result));
+    const statements = dynamic?.identity?.statements;
+    if (statements === undefined) return all;
+    // A condition sees the claims of only those statements that its own rule selects.
+    const mayReadStatement = (subject: string): boolean => {
+      const source = NAMED_CLAIM.exec(subject)?.[1];
+      return source === undefined
+        ? subject.includes('claims')
+        : statements.some(({ issuer }) => issuer === source);
+    };
+    const scoped = (one: Comparison): Comparison =>
+      mayReadStatement(one.subject) ? { ...one, subject: `${canonical(statements)} ${one.subject}` } : one;
+    return all.map((comparisons) => comparisons.map(scoped));
+  }
+
+  #mayShareNames(
+    a: LoadedRule,
+    b: LoadedRule,
+    operation: Operation,
+    also: Alternatives,
+    steps: Steps,
+  ): boolean {
+    const keys = operation === 'random' ? [ANY_NAME] : sharedRegions(a.keys, b.keys, steps);
+    if (keys.length === 0) return false;
+    const workloads = sharedRegions(a.workloads, b.workloads, steps);
+    if (workloads.length === 0) return false;
+    const conditions = [
+      this.alternativesOf(a, true),
+      this.alternativesOf(b, true),
+      also,
+      [factsOf(a, b, operation)],
+    ];
+    const fits = (regions: Regions, more: readonly Alternatives[] = []): boolean =>
+      mayAllHold([...conditions, ...more], steps, (all) => namesMayFit(all, regions, steps));
+    const fittingKeys = keys.filter((key) => keys.length === 1 || fits({ key, workload: ANY_NAME }));
+    const fittingWorkloads = workloads.filter(
+      (workload) => workloads.length === 1 || fits({ key: ANY_NAME, workload }),
     );
-    return deny !== undefined || this.#isDenySearchCut;
+    return fittingKeys.some((key) =>
+      fittingWorkloads.some((workload) => {
+        const regions = { key, workload };
+        if (steps.left < 0) return true;
+        if (!fits(regions)) return false;
+        // A request escapes a deny rule only if its condition is false.
+        const escapes = this.#deniesOf(a, operation, regions, steps).map((deny) =>
+          this.alternativesOf(deny, false),
+        );
+        return escapes.length === 0 || fits(regions, escapes.sort(byLength));
+      }),
+    );
+  }
+
+  /** Returns the deny rules that apply to the operation throughout the regions. */
+  #deniesOf(rule: LoadedRule, operation: Operation, { key, workload }: Regions, steps: Steps): LoadedRule[] {
+    const found: LoadedRule[] = [];
+    this.#denies.find({ ...rule, keys: key.slice(0, 1), workloads: workload.slice(0, 1) }, (deny) => {
+      const coversKeys = operation === 'random' || isCovered(key, deny.keys);
+      if (deny.operations.includes(operation) && coversKeys && isCovered(workload, deny.workloads))
+        found.push(deny);
+      return --steps.left < 0;
+    });
+    return found;
   }
 }
 
-export interface FoundPair {
-  readonly a: LoadedRule;
-  readonly b: LoadedRule;
-  readonly overlap: Exclude<Overlap, 'none'>;
+/** Returns regions that together hold every name that both lists match, and maybe others. */
+export function sharedRegions(ours: readonly Pattern[], theirs: readonly Pattern[], steps: Steps): Region[] {
+  steps.left -= (ours.length * theirs.length) / PATTERN_PAIRS_PER_STEP;
+  return ours.flatMap((a) =>
+    theirs.filter((b) => patternsOverlap(a, b)).map((b) => [narrowed(a, b), narrowed(b, a)]),
+  );
 }
 
-/** Returns the first pair that certainly overlaps, or else the first that may. */
-export function findPair(
-  search: RuleSearch,
-  rule: LoadedRule,
-  pairWith: (other: LoadedRule) => FoundPair | undefined,
-): FoundPair | undefined {
-  let best: FoundPair | undefined;
-  search(rule, (other) => {
-    const pair = pairWith(other);
-    const isCertain = pair?.overlap === 'certain';
-    if (isCertain || best === undefined) best = pair;
-    return isCertain;
+/** True only if one of `patterns` matches every name in the region. */
+export function isCovered(region: Region, patterns: readonly Pattern[]): boolean {
+  return region.some((narrow) => patterns.some((wide) => patternCovers(wide, narrow)));
+}
+
+/** Replaces each `*` of `pattern` for which `other` requires a literal. */
+function narrowed(pattern: Pattern, other: Pattern): Pattern {
+  const own = pattern.segments;
+  if (!own.includes('*')) return pattern;
+  const segments = own.map((segment, i) => {
+    if (segment !== '*') return segment;
+    const fromStart = own.slice(0, i).includes('**') ? undefined : literalAt(other, i);
+    const fromEnd = own.includes('**', i) ? undefined : literalAt(other, i - own.length);
+    return fromStart ?? fromEnd ?? segment;
   });
-  return best;
+  const text = (pattern.text.startsWith('spiffe://') ? 'spiffe://' : '') + segments.join('/');
+  return { text, segments, exact: !text.includes('*') };
 }
 
-function sharedOperations(a: LoadedRule, b: LoadedRule): Operation[] {
-  return a.operations.filter((one) => b.operations.includes(one) && constraintsOverlap(a, b, one));
+/** Returns what a condition can read of the rules' other terms. */
+function factsOf(a: LoadedRule, b: LoadedRule, operation: Operation): Comparison[] {
+  const facts = [fact('request.operation', 'in', [operation])];
+  for (const rule of [a, b]) {
+    if (rule.algorithms !== undefined) facts.push(fact('request.algorithm', 'in', rule.algorithms));
+    for (const { field, globs } of contentLists(rule, operation)) {
+      if (field !== undefined && globs?.every((glob) => !glob.includes('*')))
+        facts.push(fact(field, 'in', globs));
+    }
+  }
+  return facts;
 }
 
-/** A condition sees the claims of only those statements that its own rule selects. */
-function unsharedClaims({ dynamic: a }: LoadedRule, { dynamic: b }: LoadedRule): RegExp | undefined {
-  return canonical(a?.identity?.statements) === canonical(b?.identity?.statements) ? undefined : CLAIMS;
+function shareTime({ dynamic: a }: LoadedRule, { dynamic: b }: LoadedRule, now: number): boolean {
+  const from = Math.max(now, a?.schedule.notBefore ?? now, b?.schedule.notBefore ?? now);
+  return [a, b].every((parts) => from < (parts?.schedule.notAfter ?? Number.POSITIVE_INFINITY));
 }
 
-/** True if terms that are not compared may exclude each other, or the values that a condition needs. */
-function otherTermsMayConflict({ dynamic: a }: LoadedRule, { dynamic: b }: LoadedRule): boolean {
-  if (differ(a?.identity, b?.identity) || differ(a?.context, b?.context)) return true;
-  if (differ(a?.typed.jwt?.notBefore, b?.typed.jwt?.notBefore)) return true;
-  if (differ(a?.typed.ssh?.keyIds, b?.typed.ssh?.keyIds)) return true;
-  const both = [a, b].filter((parts) => parts !== undefined);
-  const expressions = both
-    .flatMap(({ when = '', guards }) => [when, ...guards.map((one) => one.expression)])
-    .join();
-  if (both.some(({ identity }) => identity) && CLAIMS.test(expressions)) return true;
-  if (both.some(({ networks }) => networks) && expressions.includes('connection')) return true;
-  return both.some(({ typed }) => Object.keys(typed).length > 0) && expressions.includes('request');
+function shareCaller({ dynamic: a }: LoadedRule, { dynamic: b }: LoadedRule): boolean {
+  if (a?.networks && b?.networks && !networkSetOf(a.networks).overlaps(networkSetOf(b.networks)))
+    return false;
+  const ours = a?.identity?.subjects;
+  const theirs = b?.identity?.subjects;
+  if (ours === undefined || theirs === undefined) return true;
+  return ours.some((one) => theirs.some((other) => patternsOverlap(one, other)));
 }
 
-function differ(a: unknown, b: unknown): boolean {
-  return a !== undefined && b !== undefined && canonical(a) !== canonical(b);
+/** `except-emergency` is no obstacle, because it lets no ordinary rule pass. */
+function dependsOnlyOnCondition({ effect, algorithms, dynamic }: LoadedRule): boolean {
+  if (effect !== 'deny' || algorithms !== undefined) return false;
+  return dynamic === undefined || (dynamic.networks === undefined && isAlwaysOpen(dynamic.schedule));
 }
 
-function shareAlgorithm(a: LoadedRule, b: LoadedRule, operation: Operation): boolean {
-  return OPERATION_ALGORITHMS[operation].some((name) =>
-    [a, b].every(({ algorithms }) => algorithms?.includes(name) ?? true),
-  );
-}
-
-function shareAddress({ dynamic: a }: LoadedRule, { dynamic: b }: LoadedRule): boolean {
-  if (a?.networks === undefined || b?.networks === undefined) return true;
-  return networkSetOf(a.networks).overlaps(networkSetOf(b.networks));
-}
-
-function shareNames(a: LoadedRule, b: LoadedRule): boolean {
-  return (['keys', 'workloads'] as const).every((side) =>
-    a[side].some((one) => b[side].some((other) => patternsOverlap(one, other))),
-  );
+function byLength(a: Alternatives, b: Alternatives): number {
+  return a.length - b.length;
 }

@@ -8,12 +8,6 @@ export interface Steps {
   left: number;
 }
 
-/** Combines independent requirements, which must all be met. */
-export function overlapOfAll(parts: readonly Overlap[]): Overlap {
-  if (parts.includes('none')) return 'none';
-  return parts.includes('possible') ? 'possible' : 'certain';
-}
-
 /** Combines alternatives, of which one is enough. Each costs a step. */
 export function overlapOfAny<T>(
   alternatives: Iterable<T>,

@@ -51,11 +51,16 @@ const namesOf = ({ holders }) => holders.map(({ identity }) => identity.split('/
 describe('the users of a key', () => {
   it('have the conditions of their rule, and exclude other keys, expired rules and denied operations', () => {
     const { workloads } = review([
-      { operations: ['sign', 'verify'], limits: [{ max: 5, per: '1h', by: 'key' }], proof: 'required' },
+      {
+        operations: ['sign', 'verify'],
+        limits: [{ max: 5, per: '1h', by: 'key' }],
+        proof: 'required',
+        alternatives: ['r2', 'r4'],
+      },
       { keys: ['pay/k'] },
       { 'not-after': '2026-03-01T00:00:00Z' },
       { effect: 'deny', operations: ['verify'] },
-      { windows: [{ from: '01:00', to: '02:00', zone: 'UTC' }] },
+      { windows: [{ from: '01:00', to: '02:00', zone: 'UTC' }], alternatives: ['r0', 'r2'] },
     ]);
     expect(workloads).toMatchObject([
       {

@@ -168,15 +168,9 @@ describe('policy check', () => {
 
   it('finds a bypass of a quorum only from a shared address', () => {
     expect(warnings(approved, { ...TIED, networks: [AWAY] })).toBe('');
-    expect(warnings(approved, { ...TIED, networks: [HOME] })).toContain('bypasses');
-    expect(warnings(approved, { ...PLAIN, when: `connection.peerAddress == "${AWAY}"` })).toContain(
-      'may bypass',
-    );
-  });
-
-  it('adds up the limits on a key, whatever the networks', () => {
-    const limited = { ...TIED, limits: [{ max: 5, per: '1h', by: 'key' }] };
-    expect(warnings(limited, { ...limited, id: 'away', networks: [AWAY] })).toContain('limits add up');
+    const errors = (other: object) => JSON.stringify(checkPolicy(file([approved, other])).issues);
+    expect(errors({ ...TIED, networks: [HOME] })).toContain('without its quorum');
+    expect(errors({ ...PLAIN, when: `connection.peerAddress == "${HOME}"` })).toContain('without its quorum');
   });
 
   it('says that a rule without networks makes a tied one needless', () => {

@@ -92,7 +92,14 @@ describe('a cached result', () => {
   it.each([
     ['home', { home: `${only(HOME, ZONE)}, ${BUDGET}` }],
     ['zone', { home: `${only(HOME)}, ${BUDGET}`, zone: only(ZONE) }],
-    ['zone', { home: only(HOME), zone: `${only(ZONE)}, ${BUDGET}`, any: QUORUM }],
+    [
+      'zone',
+      {
+        home: only(HOME),
+        zone: `${only(ZONE)}, ${BUDGET}, alternatives: [any]`,
+        any: `${QUORUM}, alternatives: [home, zone]`,
+      },
+    ],
   ])('is repeated to another address under the rule %s, without a charge', async (rule, rules) => {
     await start(rules);
     const result = await resultOf(at(HOME));
@@ -102,7 +109,7 @@ describe('a cached result', () => {
   });
 
   it('is withheld from an address that needs an approval', async () => {
-    await start({ home: only(HOME), any: QUORUM });
+    await start({ home: only(HOME), any: `${QUORUM}, alternatives: [home]` });
     await send(at(HOME));
     expect(await failureOf(send(at(THIEF)))).toMatchObject({
       ...DENIED,

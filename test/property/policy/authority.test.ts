@@ -77,7 +77,8 @@ function base(): Document {
 
 // Every JSON text is YAML.
 const compiled = (document: Document): PolicySet =>
-  compilePolicy(new TextEncoder().encode(JSON.stringify(document)), { hash: 'h' });
+  // As a stored policy, whose rules may overlap without `alternatives`.
+  compilePolicy(new TextEncoder().encode(JSON.stringify(document)), { hash: 'h', isInForce: true });
 const authority = (document: Document, rule = 'settles'): string =>
   compiled(document).authorityOf(rule, SETTLE, KEY);
 

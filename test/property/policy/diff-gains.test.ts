@@ -419,7 +419,10 @@ test('every request that a policy change newly allows, or allows on easier terms
   const property = fc.property(fc.noShrink(fc.noBias(fc.integer())), (seed) => {
     const pick = picker(seed);
     const theme = pick(THEMES);
-    const texts = randomPair(pick, theme).map((one) => readPolicyText(Buffer.from(json(one))));
+    // A stored policy may have rules that overlap without `alternatives`.
+    const texts = randomPair(pick, theme).map((one) =>
+      readPolicyText(Buffer.from(json(one)), { isInForce: true }),
+    );
     fc.pre(texts.every(({ loaded }) => loaded.issues.length === 0));
     const requests = Array.from({ length: REQUESTS }, () => randomRequest(pick, theme));
     const situations = Array.from({ length: SITUATIONS }, () => randomSituation(pick));

@@ -90,15 +90,11 @@ async function openLog() {
 }
 
 const guarded = rule('guarded', { quorum: quorum(2) });
+const withShortcut = { rules: [{ ...guarded, alternatives: ['shortcut'] }, rule('shortcut')] };
 const deny = rule('never', { effect: 'deny' });
 
 it.each([
-  [
-    'a rule that skips approval',
-    { rules: [guarded] },
-    { rules: [guarded, rule('shortcut')] },
-    'lost-control',
-  ],
+  ['a rule that skips approval', { rules: [guarded] }, withShortcut, 'lost-control'],
   ['a removed quorum', { rules: [guarded] }, { rules: [rule('guarded')] }, 'lost-control'],
   [
     'a lower quorum',
@@ -134,7 +130,7 @@ it.each([
 
 it('compares the texts where an entry is cut, and is incomplete without them', async () => {
   const log = await openLog();
-  await log.activate({ rules: [guarded] }, { rules: [guarded, rule('shortcut')] }, {}, 1);
+  await log.activate({ rules: [guarded] }, withShortcut, {}, 1);
   expect(await log.changes()).toMatchObject([{ danger: 'lost-control', isComplete: true }]);
   const { changes, gaps } = await accessChanges(log.logs, PERIOD, noTexts);
   expect(changes).toMatchObject([{ isComplete: false }]);
@@ -145,7 +141,7 @@ it('compares the texts where an entry is cut, and is incomplete without them', a
 
 it('shows every change in a document, and the most dangerous on the screen with a count of the others', async () => {
   const log = await openLog();
-  await log.activate({ rules: [guarded] }, { rules: [guarded, rule('shortcut')] }, { by: id('eve') });
+  await log.activate({ rules: [guarded] }, withShortcut, { by: id('eve') });
   await log.activate({}, { roles: [role('operators', 'olga')] }, { by: id('ann'), edits: [1] });
   const names = Array.from({ length: 30 }, (_, i) => `added-${i}-`);
   for (const name of names) await log.activate({}, { rules: [rule(`${name}x`)] });

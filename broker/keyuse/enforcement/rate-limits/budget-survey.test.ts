@@ -46,8 +46,8 @@ function open(bytes: Uint8Array, catchUp = async () => undefined) {
 describe('the list of budgets', () => {
   it('has a shared budget once, an unused budget, and no window', async () => {
     const rules = [
-      ruleOf('app', { id: 'a', limits: ['month', { max: 5, per: '1h', by: 'key' }] }),
-      ruleOf('app', { id: 'b', limits: ['month', LIFE] }),
+      ruleOf('app', { id: 'a', limits: ['month', { max: 5, per: '1h', by: 'key' }], alternatives: ['b'] }),
+      ruleOf('app', { id: 'b', limits: ['month', LIFE], alternatives: ['a'] }),
     ];
     const { use, list, state } = open(file({ limits: { month: MONTH }, rules }));
     use('app/k', 30);
