@@ -6,6 +6,7 @@ import type { LoadedRule } from '../load/load-rule.ts';
 import { formatDuration } from '../names/duration.ts';
 import { isKeyName, isReservedKeyName } from '../names/key-name.ts';
 import { coveredOperations, type Operation } from '../operations.ts';
+import { describeAlternatives } from '../rule/alternatives.ts';
 import { describeQuorum } from '../rule/describe-quorum.ts';
 import { matchesPattern, spiffeIdSegments } from '../rule/pattern.ts';
 import { spiffeIdOrUndefined } from '../rule/scope.ts';
@@ -125,8 +126,11 @@ export function verdictOf(rule: CompiledRule, asked: EvaluationContext): RuleVer
   if (rule.effect === 'deny') return denyVerdict(rule.id, dynamic, view);
   const gaps = dynamic.gaps(view, [], true);
   if (gaps.length === 0 && dynamic.quorum !== undefined) {
-    const needs = [`needs ${describeQuorum(dynamic.quorum)}`];
+    const needs = [`needs ${describeQuorum(dynamic.quorum)}`, ...describeAlternatives(rule)];
     return { rule: rule.id, effect: 'allow', matched: true, missing: needs };
+  }
+  if (gaps.length === 0) {
+    return { rule: rule.id, effect: 'allow', matched: true, missing: describeAlternatives(rule) };
   }
   const enforced = dynamic.isDryRunActive(view) ? dynamic.inDryRun.gaps(view, [], true) : gaps;
   return {

@@ -19,27 +19,40 @@ export function checkAlternatives(
   const declaring = rules.filter(({ alternatives }) => alternatives !== undefined);
   if (declaring.length === 0) return;
   const allowIds = rules.filter(({ effect }) => effect === 'allow').map(({ id }) => id);
-  const idsByFile = Map.groupBy(allowIds, tenantOf);
-  const known = new Set(allowIds);
+  const idsByFile = new Map(
+    Map.groupBy(allowIds, tenantOf)
+      .entries()
+      .map(([file, ids]) => [file, new Set(ids)]),
+  );
   for (const rule of declaring) {
-    const path = ['rules', rule.index, 'alternatives'];
     if (!isStrict(rule)) {
       report.refuseAtKey(
-        path,
+        ['rules', rule.index, 'alternatives'],
         '`alternatives` belongs on the stricter rule: an allow rule with `quorum`, `limits`, `guards` or `windows` that is not for emergencies; move it there, or remove it',
       );
       continue;
     }
-    const file = tenantOf(rule.id);
-    for (const [i, id] of (written[rule.index]?.alternatives ?? []).entries()) {
-      // A tenant may remove its rule at any time, and that must not invalidate the platform's file.
-      if (file === undefined && tenantOf(id) !== undefined) continue;
-      if (id === rule.id) {
-        report.refuse([...path, i], 'a rule is no alternative to itself; remove this id');
-      } else if (tenantOf(id) !== file || !known.has(id)) {
-        const message = `there is no allow rule ${quoteSource(id)} in this file; remove it from \`alternatives\``;
-        report.refuseUnknown([...path, i], message, id, idsByFile.get(file) ?? []);
-      }
-    }
+    const known = idsByFile.get(tenantOf(rule.id)) ?? new Set();
+    checkIds(rule, written[rule.index]?.alternatives ?? [], known, tenantOf, report);
+  }
+}
+
+/** @param known the allow rules of the rule's own file, so that an error reveals nothing about another */
+function checkIds(
+  rule: LoadedRule,
+  ids: readonly string[],
+  known: ReadonlySet<string>,
+  tenantOf: TenantOf,
+  report: Report,
+): void {
+  const isOfPlatform = tenantOf(rule.id) === undefined;
+  for (const [i, id] of ids.entries()) {
+    const path = ['rules', rule.index, 'alternatives', i];
+    // A tenant may remove its rule at any time, and that must not invalidate the platform's file.
+    if (isOfPlatform && tenantOf(id) !== undefined) continue;
+    if (id === rule.id) report.refuse(path, 'a rule is no alternative to itself; remove this id');
+    if (known.has(id)) continue;
+    const message = `there is no allow rule ${quoteSource(id)} in this file; remove it from \`alternatives\``;
+    report.refuseUnknown(path, message, id, [...known]);
   }
 }

@@ -27,9 +27,13 @@ const TERMS = Object.keys(IS_KEPT) as StrictTerm[];
 
 /** Returns the terms of `strict` that `other` lacks. None if `strict` declares it as an alternative. */
 export function lackingTerms(strict: LoadedRule, other: LoadedRule): StrictTerm[] {
-  const { dynamic, alternatives } = strict;
+  const { alternatives } = strict;
+  return alternatives !== undefined && setOf(alternatives).has(other.id) ? [] : escapedTerms(strict, other);
+}
+
+/** Like `lackingTerms`, whether or not `other` is declared. */
+export function escapedTerms({ dynamic }: LoadedRule, other: LoadedRule): StrictTerm[] {
   if (dynamic === undefined) return [];
-  if (alternatives !== undefined && setOf(alternatives).has(other.id)) return [];
   return TERMS.filter((term) => !IS_KEPT[term](dynamic, other.dynamic));
 }
 

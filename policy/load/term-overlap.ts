@@ -131,8 +131,9 @@ export class TermOverlaps {
     const found: LoadedRule[] = [];
     this.#denies.find({ ...rule, keys: key.slice(0, 1), workloads: workload.slice(0, 1) }, (deny) => {
       const coversKeys = operation === 'random' || isCovered(key, deny.keys);
-      if (deny.operations.includes(operation) && coversKeys && isCovered(workload, deny.workloads))
+      if (deny.operations.includes(operation) && coversKeys && isCovered(workload, deny.workloads)) {
         found.push(deny);
+      }
       return --steps.left < 0;
     });
     return found;
@@ -172,8 +173,9 @@ function factsOf(a: LoadedRule, b: LoadedRule, operation: Operation): Comparison
   for (const rule of [a, b]) {
     if (rule.algorithms !== undefined) facts.push(fact('request.algorithm', 'in', rule.algorithms));
     for (const { field, globs } of contentLists(rule, operation)) {
-      if (field !== undefined && globs?.every((glob) => !glob.includes('*')))
+      if (field !== undefined && globs?.every((glob) => !glob.includes('*'))) {
         facts.push(fact(field, 'in', globs));
+      }
     }
   }
   return facts;
@@ -185,8 +187,9 @@ function shareTime({ dynamic: a }: LoadedRule, { dynamic: b }: LoadedRule, now: 
 }
 
 function shareCaller({ dynamic: a }: LoadedRule, { dynamic: b }: LoadedRule): boolean {
-  if (a?.networks && b?.networks && !networkSetOf(a.networks).overlaps(networkSetOf(b.networks)))
+  if (a?.networks && b?.networks && !networkSetOf(a.networks).overlaps(networkSetOf(b.networks))) {
     return false;
+  }
   const ours = a?.identity?.subjects;
   const theirs = b?.identity?.subjects;
   if (ours === undefined || theirs === undefined) return true;

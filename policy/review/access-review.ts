@@ -1,5 +1,6 @@
 /** Compares the access that a policy grants with the use that the audit log shows. */
 
+import { escapedTerms } from '../load/lacking-terms.ts';
 import type { LoadedRule } from '../load/load-rule.ts';
 import { PatternIndex } from '../rule/pattern-index.ts';
 import { isForEmergencies } from '../terms/emergency.ts';
@@ -26,6 +27,13 @@ interface Wildcard {
   frozen: string[];
 }
 
+interface Alternative {
+  readonly rule: string;
+  readonly alternative: string;
+  /** Empty if a tenant has no such rule at present. */
+  readonly lacks: readonly string[];
+}
+
 export interface SeenAccess {
   /** Every workload in the audit log, including those that were denied. */
   readonly workloads: readonly string[];
@@ -44,6 +52,8 @@ interface AccessReview {
   readonly unused: readonly Granted[];
   /** Wildcards also admit unknown identities. `known` counts the matches among those in the log or the policy. */
   readonly wildcards: readonly Readonly<Wildcard>[];
+  /** Each rule that may serve another's requests, and the terms of that rule that it `lacks`. */
+  readonly alternatives: readonly Alternative[];
   /** Uses in the period that the current policy no longer allows. */
   readonly withdrawn: readonly Usage[];
   readonly used: readonly Granted[];
@@ -102,6 +112,7 @@ export function reviewAccess(model: AccessModel, seen: SeenAccess): AccessReview
       .sort(byLastUse),
     unused: unused.sort(byLastUse),
     wildcards: wildcardsOf(model, rules, workloads),
+    alternatives: rules.flatMap((rule) => alternativesOf(model, rule)),
     withdrawn: [...usage]
       .filter(([id]) => !granted.has(id))
       .map(([, rows]) => ({ ...rows[0]!, ...sum(rows) }))
@@ -109,6 +120,13 @@ export function reviewAccess(model: AccessModel, seen: SeenAccess): AccessReview
     used: used.sort((a, b) => b.uses - a.uses),
     unrecorded,
   };
+}
+
+function alternativesOf(model: AccessModel, rule: LoadedRule): Alternative[] {
+  return (rule.alternatives ?? []).map((alternative) => {
+    const other = model.ruleNamed(alternative);
+    return { rule: rule.id, alternative, lacks: other === undefined ? [] : escapedTerms(rule, other) };
+  });
 }
 
 function wildcardsOf(

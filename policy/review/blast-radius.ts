@@ -5,6 +5,7 @@ import { burstOf } from '../counting/smooth-window.ts';
 import type { Limit, LimitCalendar } from '../decision.ts';
 import type { LoadedRule } from '../load/load-rule.ts';
 import type { Operation } from '../operations.ts';
+import { describeAlternatives } from '../rule/alternatives.ts';
 import { describeQuorum } from '../rule/describe-quorum.ts';
 import { isOpenAtInstant } from '../rule/windows.ts';
 import { enforcedInDryRun } from '../terms/dry-run.ts';
@@ -61,6 +62,7 @@ export function maxUseOfPermission(permission: Permission, period: Period): Reac
     terms: [
       ...(isObserved ? ['the rule is a dry run and enforces only its constraints on content'] : []),
       ...(enforced === undefined ? [] : describeTerms(enforced, { operation, maxUsage })),
+      ...describeAlternatives(rule),
       ...holders.map(({ id }) => `the terms of ${id}, where that rule covers the request`),
       ...[...conditional].map(({ id }) => `unless ${id} denies it`),
     ],

@@ -66,7 +66,11 @@ describe('the users of a key', () => {
       {
         identity: API,
         operations: ['sign'],
-        conditions: ['at most 5 per 1h by key', "a proof by the workload's key"],
+        conditions: [
+          'at most 5 per 1h by key',
+          "a proof by the workload's key",
+          'r2 or r4 may serve instead, on other terms',
+        ],
         stoppedBy: [],
       },
       { rule: 'r4', stoppedBy: ['closed at this time'] },

@@ -16,8 +16,9 @@ export class PatternSearch {
   constructor(lists: readonly (readonly Pattern[])[]) {
     const byText = new Map<string, Postings>();
     for (const [item, patterns] of lists.entries()) {
-      for (const pattern of patterns)
+      for (const pattern of patterns) {
         byText.getOrInsertComputed(pattern.text, () => this.#add(pattern)).add(item);
+      }
     }
   }
 
@@ -26,8 +27,9 @@ export class PatternSearch {
     const found: Postings[] = [];
     const exceedsMax = (index: number): boolean => found.push(this.#users[index] ?? new Postings()) > max;
     for (const pattern of patterns) {
-      if (findInAll(this.#filtersOf(pattern), this.#patterns.length, exceedsMax) !== undefined)
+      if (findInAll(this.#filtersOf(pattern), this.#patterns.length, exceedsMax) !== undefined) {
         return undefined;
+      }
     }
     return found;
   }

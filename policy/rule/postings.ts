@@ -37,8 +37,9 @@ export class PropertyIndex<Value> {
   /** @param values undefined if the item may have any value */
   add(item: number, values: readonly Value[] | undefined): void {
     if (values === undefined) this.#unrestricted.add(item);
-    for (const value of values ?? [])
+    for (const value of values ?? []) {
       this.#byValue.getOrInsertComputed(value, () => new Postings()).add(item);
+    }
   }
 
   /** Passes the items that may have one of the values. */

@@ -55,6 +55,7 @@ type Rule = CallerTerms & {
   readonly keys?: readonly string[];
   readonly operations: readonly string[];
   readonly networks?: readonly string[];
+  readonly alternatives?: readonly string[];
 };
 
 export interface Instance extends Deployment {

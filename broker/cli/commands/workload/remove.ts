@@ -1,6 +1,7 @@
 /** Implements `lastmile workload remove`. */
 
 import { compileLoadedPolicy } from '../../../../policy/decide/compile.ts';
+import { withoutAlternatives } from '../../../../policy/rule/alternatives.ts';
 import { removeYamlItem } from '../../../../policy/source/edit.ts';
 import type { ControlClient } from '../../../client/control-client.ts';
 import { lastmile } from '../../../common/command-hint.ts';
@@ -30,8 +31,12 @@ export async function removeWorkload(
   const shared = own.find(({ workloads }) => workloads.some((id) => id !== spiffeId || id.includes('*')));
   if (shared)
     throw new CliError(EXIT.failed, `the rule ${shared.id} now covers other workloads too: edit it by hand`);
+  const rules = own.map(({ id }) => id);
   const change = await planPolicy(instance, (text) =>
-    own.reduceRight((rest, rule) => removeYamlItem(rest, 'rules', instance.rules.indexOf(rule)), text),
+    own.reduceRight(
+      (rest, rule) => removeYamlItem(rest, 'rules', instance.rules.indexOf(rule)),
+      withoutAlternatives(text, instance.rules, rules),
+    ),
   );
   const remainingRules = compileLoadedPolicy(change.loaded, '')
     .ownRules(spiffeId, { now: 0, clockDoubtMs: 0, evidence: [] })
@@ -43,7 +48,6 @@ export async function removeWorkload(
   const renews = isSelfRenewing(instance.config, spiffeId);
   // Ending the renewal takes effect at once, so it must not precede the approval of a proposal.
   if (renews && !dryRun && !proposal) await endRenewal(instance, spiffeId);
-  const rules = own.map(({ id }) => id);
   const { gains } = change;
   const text = fields([
     ['identity', spiffeId],

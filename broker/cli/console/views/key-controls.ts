@@ -95,7 +95,7 @@ export function quorumsAndWindows(
     : [paragraph('No rule for this key has a quorum, networks, a time window or a limit.')];
 }
 
-function termsOf({ effect, dynamic }: LoadedRule, now: number): Fields {
+function termsOf({ effect, dynamic, alternatives = [] }: LoadedRule, now: number): Fields {
   if (dynamic === undefined) return [];
   const { quorum, networks = [], schedule, limits, observeUntil, isEmergency, exceptsEmergency } = dynamic;
   const timeOf = (ms: number | undefined): string => (ms === undefined ? '' : formatTime(ms));
@@ -110,6 +110,7 @@ function termsOf({ effect, dynamic }: LoadedRule, now: number): Fields {
     ['Not after', timeOf(schedule.notAfter)],
     ['Now', isAlwaysOpen(schedule) ? '' : scheduleState(effect, isOpenAtInstant(schedule, now))],
     ...limits.map((limit) => ['Limit', `${describeRate(limit)}, by ${limit.by}`] as const),
+    ['Alternatives', alternatives.join(', ')],
   ]);
 }
 

@@ -71,6 +71,17 @@ function reportAfter(change, baseline?) {
 const unchanged = () => undefined;
 const notPassed = ({ rows }) => rows.filter(({ result }) => result !== 'pass');
 
+it('names the alternatives of a rule with limits', () => {
+  const { rows } = reportAfter(({ rule, policy }) => {
+    policy.rules.push({ ...rule, id: 'spare', alternatives: [rule.id] });
+    rule.alternatives = ['spare'];
+  });
+  expect(rows.find(({ check }) => check === 'rule-limit')).toMatchObject({
+    result: 'pass',
+    detail: expect.stringContaining('may serve instead'),
+  });
+});
+
 const WEAKENINGS = {
   governance: ({ policy }) => delete policy.governance,
   'destruction-approval': ({ policy }) => delete policy.lifecycle,

@@ -3,6 +3,7 @@
 import type { LoadedRule } from '../../../../policy/load/load-rule.ts';
 import { isReservedKeyName } from '../../../../policy/names/key-name.ts';
 import { isPoolKeyName } from '../../../../policy/names/pool-key-name.ts';
+import { describeAlternatives } from '../../../../policy/rule/alternatives.ts';
 import { isForEmergencies } from '../../../../policy/terms/emergency.ts';
 import { acceptedGapId } from '../../../audit/query/log-start.ts';
 import type { AlarmId } from '../../../common/alarms/kinds/table.ts';
@@ -156,13 +157,15 @@ export const CHECKS: Readonly<Record<string, Check>> = {
     return !isWhole && PARTIAL;
   }),
   [FROM_ANYWHERE]: eachRule(certificateFromAnywhere),
-  'rule-limit': eachRule(
-    ({ dynamic, operations }) =>
-      !dynamic?.limits.length &&
-      !dynamic?.quorum &&
-      operations.some((one) => one !== 'verify') &&
-      'it has no `limits` and no `quorum`',
-  ),
+  'rule-limit': eachRule((rule) => {
+    const { dynamic, operations } = rule;
+    const isUnbounded = !dynamic?.limits.length && !dynamic?.quorum;
+    if (isUnbounded && operations.some((one) => one !== 'verify')) {
+      return 'it has no `limits` and no `quorum`';
+    }
+    const [caveat] = describeAlternatives(rule);
+    return caveat !== undefined && { caveat };
+  }),
   'dry-run': eachRule(
     ({ dynamic }, { now }) =>
       (dynamic?.observeUntil ?? 0) > now &&

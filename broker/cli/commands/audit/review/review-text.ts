@@ -85,6 +85,13 @@ export function reviewText(context: CliContext, report: UseReview): string {
         one.known,
       ],
     ),
+    section(
+      context,
+      'Alternatives, which may serve the requests of a stricter rule',
+      ['RULE', 'ALTERNATIVE', 'WITHOUT ITS'],
+      report.alternatives,
+      (one) => [named(one.rule), named(one.alternative), one.lacks.join(', ')],
+    ),
     section(context, 'Used, but no longer permitted', head, report.withdrawn, cells),
     section(context, 'Used permissions', [...head, 'RULES'], used, withRules),
     section(context, 'Approvers', ['RULE', 'APPROVERS', 'QUORUM'], report.approvals, (one) => [
