@@ -10,7 +10,7 @@ import { BILLING, PAYMENTS, refusal } from '../../fakes/instance/instance-client
 
 const KEY = 'payments/statements';
 const rule = (id: string, terms: string): string => `
-  - { id: ${id}, workloads: ["${PAYMENTS}"], keys: [${KEY}], operations: [sign-jwt], when: 'request.jwt.sub == "${id}"', ${terms} }`;
+  - { id: ${id}, workloads: ["${PAYMENTS}"], keys: [${KEY}], operations: [sign-jwt], when: 'request.jwt.sub == "${id}" && request.jwt.lifetime > duration("1h")', ${terms} }`;
 const RULES = [
   rule('daily', 'limits: [{ max: 80, per: 1d, by: workload }]'),
   rule('large', 'limits: [{ max: 5000, per: 1d, by: workload }]'),

@@ -11,7 +11,7 @@ import { namespaceLink } from '../../fakes/network/namespace-link.ts';
 
 const KEY = 'payments/statements';
 const rule = (id: string, terms = ''): string => `
-  - { id: ${id}, workloads: ["${PAYMENTS}"], keys: [${KEY}], operations: [sign-jwt], when: 'request.jwt.sub == "${id}"'${terms} }`;
+  - { id: ${id}, workloads: ["${PAYMENTS}"], keys: [${KEY}], operations: [sign-jwt], when: 'request.jwt.sub == "${id}" && request.jwt.lifetime > duration("1h")'${terms} }`;
 const RULES =
   rule('plain') +
   rule('strict', ', freshness: 2s') +
