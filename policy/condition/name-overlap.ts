@@ -49,7 +49,7 @@ function factsAbout(variable: Variable, region: Region, comparisons: readonly Co
   const needed = [lengthsNeeded(variable, comparisons)];
   if (names !== undefined) {
     const fitting = names
-      .map((name) => name.slice(scheme.length).split('/'))
+      .map((name) => (name === '' ? [] : name.slice(scheme.length).split('/')))
       .filter((segments) => region.every((pattern) => matchesPattern(pattern, segments)));
     return [needed, fitting.map((segments) => factsOfName(variable, segments))];
   }
