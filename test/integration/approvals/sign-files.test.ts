@@ -10,8 +10,8 @@ import { lastmile } from '../../fakes/instance/instance-people.ts';
 import { approver, startTreasury, type Treasury, writeProfiles } from './treasury.ts';
 
 const KEY = 'release/es256';
-const rule = (id: string, terms: string) =>
-  `  - { id: ${id}, workloads: ["${PAYMENTS}"], keys: ["release/*"], operations: [sign], quorum: { approvals: 1, of: treasury, within: 1h, ${terms} } }\n`;
+const rule = (id: string, alternative: string, terms: string) =>
+  `  - { id: ${id}, workloads: ["${PAYMENTS}"], keys: ["release/*"], operations: [sign], quorum: { approvals: 1, of: treasury, within: 1h, ${terms} }, alternatives: [${alternative}] }\n`;
 
 let treasury: Treasury;
 let client: LastmileClient;
@@ -20,7 +20,7 @@ beforeAll(async () => {
   treasury = await startTreasury(async (directory) =>
     appendFileSync(
       join(directory, 'policy.yaml'),
-      rule('grant', 'covers: rule, uses: 9') + rule('list', 'covers: manifest'),
+      rule('grant', 'list', 'covers: rule, uses: 9') + rule('list', 'grant', 'covers: manifest'),
     ),
   );
   client = await workload(treasury.instance, 'payments');
