@@ -91,6 +91,8 @@ export interface Limit {
   readonly window: 'smooth' | 'fixed';
   /** The largest burst, at most `max`. It refills evenly at `max` per `perMs`. Not allowed for budgets. */
   readonly burst?: number | undefined;
+  /** Set above 1. It is a part of `id`. */
+  readonly epoch?: number | undefined;
   /** Set if each period of this calendar has its own budget. */
   readonly calendar?: LimitCalendar | undefined;
   /** Set for a limit from the policy's `limits` section. All rules that list it share its counters. */
@@ -114,7 +116,7 @@ export interface Budget {
 
 /** A check against signing history. The value is reserved durably before the operation goes to the token. */
 export interface Guard {
-  /** Identifies the history by the rule id and the expression. */
+  /** Identifies the history by the rule id, the epoch and the expression. */
   readonly id: string;
   readonly kind: 'monotonic' | 'unique';
   /** This request's value: an integer for `monotonic`, a string for `unique`. */

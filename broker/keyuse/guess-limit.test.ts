@@ -2,6 +2,7 @@ import { randomBytes } from 'node:crypto';
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { beforeEach, expect, it, onTestFinished, vi } from 'vitest';
+import { FOREVER } from '../../policy/counting/counts.ts';
 import { diffPolicies } from '../../policy/diff/diff.ts';
 import { diffLines } from '../../policy/diff/format-diff.ts';
 import { AgedLog } from '../../test/fakes/audit/aged-log.ts';
@@ -18,8 +19,11 @@ import {
 import { StateDifferences } from '../server/recovery/differences.ts';
 import { lifetimeAllowancesOf, loadValidPolicy, planExhaustion } from '../server/recovery/exhaust.ts';
 import { StateStore } from '../state/sqlite/database.ts';
+import { asPort } from '../state/sqlite/port.ts';
 import { BudgetRows } from '../state/tables/budget-rows.ts';
+import { historyRows } from '../state/tables/count-history.ts';
 import { SqliteWriter } from '../state/tables/writes.ts';
+import { CarriedCounts } from './enforcement/carried-counts.ts';
 import { GuessCounter } from './enforcement/guess-counter.ts';
 import { openEnforcement } from './enforcement/open-enforcement.ts';
 import { MemoryLimits } from './enforcement/rate-limits/memory-limits.ts';
@@ -252,6 +256,23 @@ it('a restore that loses passcode guess counts blocks even secrets with no guess
   expect(await guess('right')).toBe('opened');
 });
 
+it('a renamed entry stays locked', async () => {
+  const budgets = new BudgetRows(fixture.store);
+  budgets.spend('maxDecryptions of recovery/1');
+  budgets.raise(
+    historyRows({ links: [{ to: 'renamed/1', from: 'recovery/1', until: FOREVER }], retired: [] }),
+  );
+  const carried = new CarriedCounts(fixture.store, Date.now);
+  const guesses = new GuessCounter({
+    state: new SqliteWriter(fixture.store),
+    budgets: asPort(budgets),
+    carried,
+  });
+  await expect(guesses.take(key, { entry: 'renamed', epoch: 1, max: 3 }, 'digest')).rejects.toThrow(
+    'are locked',
+  );
+});
+
 it('a broker that starts with an outdated state database recounts guesses from its audit log', async () => {
   await guess('wrong');
   const [aged, store, stateDirectory] = [
@@ -297,9 +318,12 @@ it.each([
   expect(/gains wider.* decrypt/.test(diffLines(diff).join('\n'))).toBe(isWider);
 });
 
-it('`policy diff` reports a renamed guess limit as a gain, because it lifts the lock of a restore', () => {
+it('`policy diff` says that a renamed guess limit keeps its counts, and finds no gain', () => {
   const { diff } = diffPolicies(Buffer.from(text()), Buffer.from(text({ id: 'renamed' })));
-  expect(diff.otherGains).toEqual(['key recovery']);
+  expect(diff).toMatchObject({
+    otherGains: [],
+    counts: { kept: [expect.stringContaining('keeps the counts')] },
+  });
 });
 
 it('sends no guess to a token if it cannot be counted', async () => {

@@ -27,6 +27,11 @@ export function isCalendarUnit(text: string): text is LimitCalendar['unit'] {
   return Object.hasOwn(LENGTHS, text);
 }
 
+/** True for two names of one zone, such as `UTC` and `Etc/UTC`. */
+export function isSameZone(a: string, b: string): boolean {
+  return a === b || new Temporal.ZonedDateTime(0n, a).equals(new Temporal.ZonedDateTime(0n, b));
+}
+
 /** Returns the period that contains `now`. A week starts on Monday. */
 export function periodOf(calendar: LimitCalendar, now: number): CalendarPeriod {
   const key = `${calendar.unit} ${calendar.zone}`;

@@ -11,8 +11,8 @@ export const MAX_CHARGES_BYTES = 1536;
 /** Besides its id, a charge has a scope, an amount, punctuation, and a window length or the name of a period. */
 const BYTES_PER_CHARGE = 34;
 
-/** Named and calendar limits have longer ids than other limits, whose number alone keeps them within the bound. */
+/** Limits with a name, a calendar or an epoch have longer ids than other limits, whose number alone keeps them within the bound. */
 export function fitInEntry(limits: readonly Limit[]): boolean {
-  if (limits.every(({ name, calendar }) => name === undefined && calendar === undefined)) return true;
+  if (limits.every(({ name, calendar, epoch }) => (name ?? calendar ?? epoch) === undefined)) return true;
   return limits.reduce((sum, { id }) => sum + id.length + BYTES_PER_CHARGE, 0) <= MAX_CHARGES_BYTES;
 }

@@ -61,7 +61,13 @@ export class SmoothWindow {
       this.#spans.push({ startMs: Math.min(startMs, nowMs), lastMs: Math.min(lastMs, nowMs), amount });
       this.#total += amount;
     }
-    this.#spans.sort((a, b) => a.startMs - b.startMs || a.lastMs - b.lastMs);
+    this.#spans.sort((a, b) => a.lastMs - b.lastMs);
+  }
+
+  /** Returns a copy that also has the uses of `others`, which must be as long. */
+  with(others: readonly SmoothWindow[], nowMs: number): SmoothWindow {
+    const spans = [this, ...others].flatMap((window) => window.#spans);
+    return new SmoothWindow(this.#perMs, spans, Math.ceil(nowMs));
   }
 
   /** Returns undefined if `amount` fits now, otherwise the milliseconds until it fits, or Infinity if it never will. */

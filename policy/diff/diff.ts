@@ -1,5 +1,6 @@
 /** Compares two policies, reporting both the changes to their text and the resulting changes in access. */
 
+import { type CarryPlan, planCarry } from '../counting/carry.ts';
 import type { PolicyOptions } from '../load/load.ts';
 import { type PolicyText, readPolicyText } from '../load/policy-text.ts';
 import type { SourceIssue } from '../source/source-issue.ts';
@@ -17,6 +18,8 @@ export type PolicyDiff = AccessSearch & {
   readonly voids?: readonly string[];
   /** From `endingOverlaps`, which needs the policies' bytes. */
   readonly endingOverlaps?: readonly EndingOverlap[];
+  /** Which limits and guards keep the count of another, and which start afresh. */
+  readonly counts?: Pick<CarryPlan, 'kept' | 'afresh'>;
 };
 
 type PolicyDiffResult =
@@ -37,12 +40,14 @@ export function diffPolicies(
 /**
  * @param maxSteps replaces the bound on the search; see `SearchBudget`
  * @param now if given, removing a change freeze that ended before this time is no gain
+ * @param carry a broker's plan, which also knows its earlier policies
  */
 export function diffPolicyTexts(
   before: PolicyText,
   after: PolicyText,
   maxSteps?: number,
   now?: number,
+  carry?: CarryPlan,
 ): PolicyDiffResult {
   for (const { loaded } of [before, after]) {
     if (loaded.issues.length > 0) return { ok: false, issues: loaded.issues };
@@ -52,5 +57,15 @@ export function diffPolicyTexts(
   const access = accessChanges(before, after, parts, maxSteps, now);
   const others = otherGains(before, after);
   const search: AccessSearch = others.isCut ? { isCut: true, partialAccess: foundChanges(access) } : access;
-  return { ok: true, diff: { parts, ...search, otherGains: others.found, voids } };
+  const { kept, afresh } = carry ?? planCarry(before.loaded, after.loaded);
+  return {
+    ok: true,
+    diff: {
+      parts,
+      ...search,
+      ...(kept.length + afresh.length > 0 && { counts: { kept, afresh } }),
+      otherGains: others.found,
+      voids,
+    },
+  };
 }

@@ -43,8 +43,6 @@ export type KeySettings = Replace<
   WrittenKeyEntry,
   {
     rotation: Replace<WrittenKeyEntry['rotation'], { windows: readonly Window[] }>;
-    /** The entry's id, if it has `maxDecryptions`. A new id lifts the lock that a restore put on its keys. */
-    counters: string;
   }
 >;
 
@@ -55,7 +53,7 @@ export type RuleTerms = Replace<
     profiles: Record<string, Profile>;
     /** For each profile, the settings that the rule's `when` reads. */
     readByCondition: Record<string, string>;
-    /** The rule's id, if it keeps state. A copy or a new id has a fresh budget, guard history and dormancy period. */
+    /** The rule's id, if it keeps state. A copy has a budget of its own, and a new id escapes a freeze and dormancy. */
     counters: string;
   }
 > &
@@ -198,7 +196,6 @@ export const KEY: Direction<KeySettings> = fields({
   retire: RETIRE,
   destroyAfter: withDefault(DEFAULT_DURATIONS.destroyAfter, higher),
   canary: turnedOn,
-  counters: notReplaced,
   owner: irrelevant,
   description: irrelevant,
   ...KEY_USE,

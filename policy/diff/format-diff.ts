@@ -22,6 +22,12 @@ const LOST_VOTES = 'open approvals lose the votes made with a removed key, and k
 type Fingerprint = (publicKey: string) => string;
 
 export function diffLines(diff: PolicyDiff, fingerprint?: Fingerprint): string[] {
+  const { afresh = [], kept = [] } = diff.counts ?? {};
+  // An audit entry has room only for the first lines, and must show a fresh start.
+  return [...afresh, ...withEndingOverlaps(diff, fingerprint), ...kept];
+}
+
+function withEndingOverlaps(diff: PolicyDiff, fingerprint?: Fingerprint): string[] {
   const lines = changeLines(diff, fingerprint);
   const ending = new Set(diff.endingOverlaps?.map(endingOverlapLine));
   if (ending.size === 0) return lines;

@@ -166,6 +166,5 @@ function settingsOf(
     ...written,
     rotation: { ...written.rotation, windows: written.rotation?.windows && windows },
     decryptionEpoch: guessLimit?.epoch,
-    counters: guessLimit?.entry,
   };
 }

@@ -153,7 +153,7 @@ function isStricter(field: string, before: unknown, after: unknown): boolean {
   }
   if (field === 'alternatives') return fewer(before as string[], after as string[] | undefined).length === 0;
   if (field !== 'limits') return false;
-  // A counter's id covers every field except `max`, so changing any other field resets the count.
+  // Any other field than `max` names another counter, whose count the broker may not keep.
   const next = listOf(after);
   return listOf(before).every(({ max, ...counter }, i) => {
     const { max: lower, ...same } = next[i] ?? {};

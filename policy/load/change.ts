@@ -1,5 +1,6 @@
 /** Loads a policy as the replacement of the active one. Every path that changes a policy decides here. */
 
+import { refuseLostCounts } from '../counting/carry.ts';
 import { type Finding, issuesOf } from '../source/finding.ts';
 import { Report } from '../source/report.ts';
 import type { SourceIssue } from '../source/source-issue.ts';
@@ -27,7 +28,7 @@ export interface PolicyComparison {
 }
 
 /** The checks that need both policies. Each gets two valid ones, and refuses the change with `report.refuse`. */
-const CHANGE_CHECKS: readonly ((change: PolicyComparison) => void)[] = [refuseNewOverlaps];
+const CHANGE_CHECKS: readonly ((change: PolicyComparison) => void)[] = [refuseNewOverlaps, refuseLostCounts];
 
 /** A file can have too many findings of these kinds to list. Once it has one, one of `CHANGE_CHECKS` finds the new ones. */
 const KINDS_WITH_CHANGE_CHECK: ReadonlySet<string | undefined> = new Set(['overlap']);

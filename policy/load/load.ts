@@ -1,6 +1,7 @@
 /** Loads a policy file into validated rules, collecting errors and warnings with their positions in one pass. */
 
 import { LRUCache } from 'lru-cache';
+import type { CountHistory } from '../counting/counts.ts';
 import type { CertificateProfile, Limit } from '../decision.ts';
 import { parseDuration } from '../names/duration.ts';
 import type { Approver, Governance } from '../quorum.ts';
@@ -53,6 +54,8 @@ export interface PolicyOptions extends KnownNames, PolicyFileNames {
   readonly now?: number | undefined;
   /** True for a policy that is or was active, whose findings are all tolerated. For a change, see change.ts. */
   readonly isInForce?: boolean | undefined;
+  /** A broker's record of its earlier policies, against which a change is checked. */
+  readonly countHistory?: CountHistory | undefined;
 }
 
 interface LoadedWeight {

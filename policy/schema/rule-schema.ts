@@ -95,6 +95,13 @@ export const limit = z.strictObject({
     .describe(
       'The largest burst, at most `max`. Capacity refills evenly at `max` per `per`. Smooth windows only.',
     ),
+  epoch: z
+    .number()
+    .int()
+    .min(1)
+    .max(1_000_000)
+    .optional()
+    .describe('Raise this to start the count afresh. Defaults to 1.'),
 });
 
 const guard = z
@@ -111,6 +118,13 @@ const guard = z
       .max(4096)
       .optional()
       .describe('A CEL expression for a string or integer that must not have been signed before.'),
+    epoch: z
+      .number()
+      .int()
+      .min(1)
+      .max(1_000_000)
+      .optional()
+      .describe('Raise this to start the history afresh. Defaults to 1.'),
   })
   .describe('Set exactly one of `monotonic` and `unique`.');
 

@@ -79,7 +79,7 @@ interface Setting extends Restriction {
 interface Restriction {
   /** True only if adding the field to an allow rule can never allow more. Such a change then counts as restrictive. */
   readonly addingRestricts: boolean;
-  /** True if the broker keeps state for it under the rule's id, so that a new id starts afresh. */
+  /** True if the broker keeps state for it under the rule's id, so that a copy of the rule may allow more. */
   readonly keepsState: boolean;
 }
 

@@ -53,7 +53,7 @@ function loadGuards(rule: RuleDocument, path: YamlPath, context: RuleContext): L
     );
     return [];
   }
-  for (const [i, { monotonic, unique, ...rest }] of (rule.guards ?? []).entries()) {
+  for (const [i, { monotonic, unique, epoch = 1, ...rest }] of (rule.guards ?? []).entries()) {
     rest satisfies Record<string, never>;
     const at = [...path, 'guards', i];
     if ((monotonic === undefined) === (unique === undefined)) {
@@ -63,9 +63,9 @@ function loadGuards(rule: RuleDocument, path: YamlPath, context: RuleContext): L
     const kind = monotonic === undefined ? 'unique' : 'monotonic';
     const expression = monotonic ?? unique ?? '';
     checkExpression(expression, kind, [...at, kind], rule, context);
-    const id = `${rule.id}/${kind}/${expression}`;
+    const id = `${rule.id}/${epoch === 1 ? kind : `${kind}#${epoch}`}/${expression}`;
     if (guards.some((other) => other.id === id)) report.refuse(at, 'this guard duplicates an earlier one');
-    guards.push({ id, kind, expression });
+    guards.push({ id, kind, expression, ...(epoch > 1 && { epoch }) });
   }
   return guards;
 }

@@ -162,10 +162,17 @@ describe('the diff', () => {
 
   it.each([
     ['a renamed limit', policy([rule('a', ['shared'])]), policy([rule('a', ['new'])], { new: MONTH })],
-    ['an inline limit that gets a name', inline({}), policy([rule('a', ['shared'])])],
+    ['a higher epoch', inline({}), inline({ epoch: 2 })],
     ['another zone', inline({}), inline({ zone: 'UTC' })],
-  ])('reports the fresh counter of %s as a gain', (_name, before, after) => {
+  ])('reports %s as a gain', (_name, before, after) => {
     expect(compare(before, after)).toMatchObject({ changes: ['gains a'], isRestrictive: false });
+  });
+
+  it.each([
+    ['an inline limit that gets a name', inline({}), policy([rule('a', ['shared'])])],
+    ['another name of the zone', inline({ zone: 'UTC' }), inline({ zone: 'Etc/UTC' })],
+  ])('finds no gain in %s, which keeps its count', (_name, before, after) => {
+    expect(compare(before, after).changes).toEqual(['conditions a']);
   });
 
   it('finds no gain in a renamed rule, unless it also has an inline limit', () => {

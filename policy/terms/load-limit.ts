@@ -38,7 +38,7 @@ export function loadNamedLimits(section: PolicyDocument['limits'], report: Repor
 
 /** @param owner the first part of the counter's id */
 export function loadLimit(written: LimitDocument, owner: string, at: YamlPath, report: Report): Limit {
-  const { max, per, zone: _zone, by, unit, window, burst, ...rest } = written;
+  const { max, per, zone: _zone, by, unit, window, burst, epoch = 1, ...rest } = written;
   rest satisfies Record<string, never>;
   const calendar = loadCalendar(written, at, report);
   const perMs = per === 'life' || calendar !== undefined ? undefined : loadLength(per, at, report);
@@ -47,13 +47,15 @@ export function loadLimit(written: LimitDocument, owner: string, at: YamlPath, r
   } else if (burst !== undefined && burst > max) {
     report.refuse([...at, 'burst'], '`burst` must be at most `max`');
   }
+  const counted = epoch === 1 ? unit : `${unit}#${epoch}`;
+  const common = epoch === 1 ? {} : { epoch };
   // `join` yields one flat string. With a template literal, V8 would retain every piece.
   if (calendar !== undefined) {
-    const id = [owner, by, unit, calendar.unit, calendar.zone].join('/');
-    return { id, max, perMs, by, unit, window: 'fixed', calendar };
+    const id = [owner, by, counted, calendar.unit, calendar.zone].join('/');
+    return { id, max, perMs, by, unit, window: 'fixed', calendar, ...common };
   }
-  const id = [owner, by, unit, perMs === undefined ? 'life' : formatDuration(perMs), window].join('/');
-  return { id, max, perMs, by, unit, window, ...(burst === undefined ? {} : { burst }) };
+  const id = [owner, by, counted, perMs === undefined ? 'life' : formatDuration(perMs), window].join('/');
+  return { id, max, perMs, by, unit, window, ...(burst === undefined ? {} : { burst }), ...common };
 }
 
 function loadLength(per: string, at: YamlPath, report: Report): number | undefined {

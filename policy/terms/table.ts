@@ -3,16 +3,13 @@
  * come from the schema, so a field without a complete entry does not compile. See docs/contributing/extending.md.
  */
 
+import { normalSpelling } from '../condition/spelling.ts';
+import { isSameZone } from '../counting/calendar-period.ts';
 import { ANY_REGION } from '../names/region.ts';
 import { isAsStrong } from '../rule/identity-terms.ts';
 import { loadPatterns } from '../rule/load-patterns.ts';
 import { parseSpiffeIdPattern } from '../rule/pattern.ts';
-import {
-  DEFAULT_LIMIT_UNIT,
-  DEFAULT_LIMIT_WINDOW,
-  DEFAULT_QUORUM_USES,
-  DEFAULT_SSH_TYPE,
-} from '../schema/defaults.ts';
+import { DEFAULT_LIMIT_UNIT, DEFAULT_QUORUM_USES, DEFAULT_SSH_TYPE } from '../schema/defaults.ts';
 import type { Report } from '../source/report.ts';
 import type { YamlPath } from '../source/source.ts';
 import { CONDITION } from './condition.ts';
@@ -20,6 +17,7 @@ import { CONTEXT } from './context.ts';
 import {
   addedOr,
   backTo,
+  type Direction,
   earlier,
   fewer,
   fewerGlobs,
@@ -52,6 +50,13 @@ import { QUORUM } from './quorum.ts';
 import { SCHEDULE } from './schedule.ts';
 import { TYPED } from './typed.ts';
 import { unlessSeatsImplied } from './written-seats.ts';
+
+/** For a text that has several spellings. */
+function onlyRespelt(isSame: (old: string, next: string) => boolean): Direction<string> {
+  return safeIf((old, next) => old !== undefined && next !== undefined && isSame(old, next));
+}
+
+const sameExpression = onlyRespelt((old, next) => normalSpelling(old) === normalSpelling(next));
 
 /** Terms are loaded in this order, and evaluated in this order within their stage. */
 export const RULE_FIELDS = {
@@ -212,18 +217,19 @@ export const RULE_FIELDS = {
     term: LIMITS,
     addingRestricts: true,
     keepsState: true,
-    direction: ({ eachKept, fields, withDefault }) =>
+    direction: ({ eachKept, fields, irrelevant, withDefault }) =>
       eachKept(
         fields({
           max: lower,
           burst: addedOr(lower),
-          // These name the counter, so a change resets the count.
-          name: unchanged,
+          // Under another name, a rule may no longer share the limit.
+          name: addedOr(unchanged),
+          epoch: withDefault(1, unchanged),
           per: unchanged,
-          zone: unchanged,
+          zone: onlyRespelt(isSameZone),
           by: unchanged,
           unit: withDefault(DEFAULT_LIMIT_UNIT, unchanged),
-          window: withDefault(DEFAULT_LIMIT_WINDOW, unchanged),
+          window: irrelevant,
         }),
       ),
   },
@@ -231,7 +237,10 @@ export const RULE_FIELDS = {
     term: GUARDS,
     addingRestricts: false,
     keepsState: true,
-    direction: ({ eachKept, fields }) => eachKept(fields({ monotonic: unchanged, unique: unchanged })),
+    direction: ({ eachKept, fields, withDefault }) =>
+      eachKept(
+        fields({ monotonic: sameExpression, unique: sameExpression, epoch: withDefault(1, unchanged) }),
+      ),
   },
   quorum: {
     term: QUORUM,

@@ -43,6 +43,8 @@ export interface LoadedGuard {
   readonly id: string;
   readonly kind: 'monotonic' | 'unique';
   readonly expression: string;
+  /** Set above 1. It is a part of `id`. */
+  readonly epoch?: number;
 }
 
 /** The policy-wide state for loading a rule. If `now` is undefined, checks against the current time are skipped. */

@@ -174,7 +174,7 @@ function stepsAfter(origin: string, done: NonNullable<RestoreReport['newLog']>):
     ),
     ...where(
       done.spentRules.filter((name) => !isGuessLimit(name)),
-      'Keep the name and `max` of a calendar limit, which recovers when its period ends. To serve before then, add a copy of its rule that expires with the period, as in docs/reference/recovery.md#bridge-a-calendar-budget. Give each rule with a spent lifetime budget a new id, and set `max` to the amount that you know remains. A rule with a new id is not frozen, and its guards have no history. For a `limit:NAME`, rename the limit instead.',
+      'Keep the `max` of a calendar limit, which recovers when its period ends. To serve before then, add a copy of its rule that expires with the period, as in docs/reference/recovery.md#bridge-a-calendar-budget. Raise the `epoch` of each spent lifetime budget, which is 1 by default, and set `max` to the amount that you know remains.',
     ),
     ...where(
       done.frozenRules,

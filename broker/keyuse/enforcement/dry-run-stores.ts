@@ -23,6 +23,7 @@ export function dryRunStores({
   periods,
   state,
   budgets,
+  carried,
   refusals,
   approvals,
   now,
@@ -40,6 +41,7 @@ export function dryRunStores({
     },
     periods,
     budgets,
+    carried,
     refusals: { refused: nothing, penalty: (spiffeId, nowMs) => refusals.penalty(spiffeId, nowMs) },
     approvals: {
       revalidateUse: (approvalRequirement, used) => approvals.revalidateUse(approvalRequirement, used),

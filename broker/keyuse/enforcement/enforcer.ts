@@ -74,7 +74,7 @@ export class Enforcer {
   constructor(options: EnforcerOptions) {
     this.#options = options;
     this.guesses = new GuessCounter(options);
-    this.#guards = new Guards(options.state);
+    this.#guards = new Guards(options.state, undefined, (id) => options.carried?.formerIds(id) ?? []);
     this.#releases = options.releases ?? new Releases(options.state, options.onError);
     this.#isDurable = options.isDurable ?? (({ perMs }) => perMs === undefined);
   }
@@ -184,7 +184,16 @@ export class Enforcer {
 
   #charges(limits: Allowance['limits'], { identity, key, bytes }: ReservationRequest): readonly Charge[] {
     const use = { spiffeId: identity.spiffeId.id, onBehalfOf: actsFor(identity), key, bytes };
-    return chargesFor(limits, use).map((charge) => this.#withPeriod(charge));
+    return chargesFor(limits, use).map((charge) => this.#withCarried(this.#withPeriod(charge)));
+  }
+
+  /** @throws Failure BUSY */
+  #withCarried(charge: Charge): Charge {
+    try {
+      return this.#options.carried?.withCarried(charge) ?? charge;
+    } catch (cause) {
+      throw asBusy('limits cannot be read', cause);
+    }
   }
 
   /** @throws Failure BUSY */

@@ -1,11 +1,13 @@
 /** Enforces `maxDecryptions` with one lifetime budget for each ciphertext. See docs/guides/passcode-recovery.md. */
 
+import { guessCountId } from '../../../policy/counting/counts.ts';
 import type { GuessLimit } from '../../../policy/decision.ts';
 import type { EntryDraft } from '../../audit/entry/entry.ts';
 import { Failure } from '../../common/errors/failure.ts';
 import type { BudgetStore } from '../../state/tables/budget-rows.ts';
 import { ANY_SUBJECTS, type BudgetClaim } from '../../state/tables/budget-rows.ts';
 import type { ReservationStore } from '../../state/tables/writes.ts';
+import type { CarriedCounts } from './carried-counts.ts';
 import type { LoggedCharge } from './rate-limits/charges.ts';
 import { asBusy } from './rate-limits/memory-limits.ts';
 
@@ -17,6 +19,7 @@ export interface GuessStores {
   /** Stores guesses, guard values, and the writes that accompany a reservation or a release. */
   readonly state: ReservationStore;
   readonly budgets: Pick<BudgetStore, 'used'>;
+  readonly carried?: Pick<CarriedCounts, 'formerIds' | 'withCarried'> | undefined;
   /** Called when a reservation cannot be released, and so stays used. */
   readonly onError?: ((message: string, cause: unknown) => void) | undefined;
 }
@@ -33,8 +36,12 @@ export interface Guess {
  * Names the budget that tallies each key's counters, so that no request has to count rows. Every guess claims it, so
  * exhausting it locks all keys of the entry, including those that a restored state does not know.
  */
-export function recordTallyOf({ entry, epoch }: GuessLimit): string {
-  return `maxDecryptions of ${entry}/${epoch}`;
+export function recordTallyOf(limit: GuessLimit): string {
+  return tallyOf(guessCountId(limit));
+}
+
+function tallyOf(countId: string): string {
+  return `maxDecryptions of ${countId}`;
 }
 
 /** The name has no rule or entry id, so renaming those keeps the count. */
@@ -84,6 +91,9 @@ export class GuessCounter {
     const used = async (): Promise<number> => (await budgets.used(counter, digest)) ?? 0;
     const isNew = (await used()) === 0;
     const claims = [claimOf(tally, key, Number(isNew), MAX_RECORDS), claimOf(counter, digest, 1, limit.max)];
+    // A lock on the entry's earlier name holds too.
+    const former = this.#stores.carried?.formerIds(guessCountId(limit)) ?? [];
+    claims.push(...former.map((id) => claimOf(tallyOf(id), key, 0, MAX_RECORDS)));
     // Check the local replica first, so that refused guesses write nothing to a cluster's journal.
     const refusal = (await state.refusal(claims)) ?? (await state.reserve(claims, []));
     const attemptsLeft = Math.max(0, limit.max - (await used()));

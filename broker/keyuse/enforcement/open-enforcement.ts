@@ -19,6 +19,7 @@ import { RequestRows } from '../../state/tables/request-rows.ts';
 import { SqliteWriter } from '../../state/tables/writes.ts';
 import { RetiringSecret } from '../idempotency/request-secret.ts';
 import type { IdempotencyStores } from '../idempotency/retry-state.ts';
+import { CarriedCounts } from './carried-counts.ts';
 import type { BrokerClock } from './clock.ts';
 import { ClockVotes } from './clock-votes.ts';
 import { budgetsInCluster, guardsInCluster, pruneRequests } from './cluster-stores.ts';
@@ -39,6 +40,8 @@ export interface Enforcement {
   readonly clock: BrokerClock;
   readonly enforcer: Enforcer;
   readonly periods: PeriodSelector;
+  /** Call its `forget` when the policy changes, and when this broker stores links. */
+  readonly carried: CarriedCounts;
   readonly requests: IdempotencyStores;
   close(): Promise<void>;
 }
@@ -143,6 +146,8 @@ export async function openEnforcement(options: {
   const now = (): number => clock.steadyNow();
   const shared = cluster && new SharedLimits({ own, store, cluster, now, onError });
   const secret = new RetiringSecret({ store, logged: index, cluster, log });
+  const carried = new CarriedCounts(store, now);
+  const following = cluster?.follow(BudgetRows, () => carried.forget());
   opening.move();
   const requests = portOf(RequestRows, store);
   const prune = cluster === undefined ? requests.prune : pruneRequests(requests, cluster);
@@ -200,8 +205,10 @@ export async function openEnforcement(options: {
   return {
     clock,
     periods,
+    carried,
     enforcer: new Enforcer({
       periods,
+      carried,
       limits: shared ?? own,
       isDurable: shared && isExact,
       budgets,
@@ -233,6 +240,7 @@ export async function openEnforcement(options: {
     close: async () => {
       clearInterval(timer);
       votes?.[Symbol.dispose]();
+      following?.[Symbol.dispose]();
       await maintenance.settled();
       await releases.resend();
       await storedClock.close();

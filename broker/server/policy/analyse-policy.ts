@@ -1,5 +1,6 @@
 /** Parses and checks a policy, and compares it with the previous one. A broker runs this in a thread: see reader.ts. */
 
+import { planCarry } from '../../../policy/counting/carry.ts';
 import { anyGain } from '../../../policy/diff/any-gain.ts';
 import { diffPolicyTexts } from '../../../policy/diff/diff.ts';
 import { diffLines, voidWarning } from '../../../policy/diff/format-diff.ts';
@@ -12,6 +13,7 @@ import {
 } from '../../../policy/diff/lasting-overlaps.ts';
 import { isWithinOneTenant } from '../../../policy/diff/tenant-diff.ts';
 import { readActivePolicy, readPolicyChange } from '../../../policy/load/change.ts';
+import type { PolicyOptions } from '../../../policy/load/load.ts';
 import { MAX_ISSUES } from '../../../policy/source/report.ts';
 import { overlappingRules } from '../../../policy/tenants/overlaps.ts';
 import { passkeyFingerprint } from '../../common/text/passkey-fingerprint.ts';
@@ -56,7 +58,7 @@ export async function analysePolicy(policy: PolicyToRead): Promise<PolicyReadRes
     ...checked,
     loaded: { ...checked.loaded, lasting },
     lastingOverlaps: keepsAll ? undefined : overlapMarkOf(next.loaded),
-    ...compared(old, next, asksForGain, options.now),
+    ...compared(old, next, asksForGain, options),
   };
 }
 
@@ -64,22 +66,27 @@ function compared(
   active: StoredText,
   next: StoredText,
   asksForGain: boolean,
-  now: number | undefined,
+  options: PolicyOptions,
 ): Omit<PolicyReadResult, 'loaded'> {
-  const result = diffPolicyTexts(active, next, undefined, now);
+  const carry = planCarry(active.loaded, next.loaded, options);
+  const result = diffPolicyTexts(active, next, undefined, options.now, carry);
   if (!result.ok)
     return { isCompared: false, differences: ['the policy before is not one that this version reads'] };
   const gain = asksForGain ? anyGain(active, next, result.diff) : undefined;
   const { voids = [] } = result.diff;
   const isWithin = isWithinOneTenant(active, next, result.diff);
   const gains = gainsOf(result.diff);
-  const ending = endingOverlaps(active, next, now);
+  const ending = endingOverlaps(active, next, options.now);
   return {
     isCompared: true,
     differences: diffLines({ ...result.diff, endingOverlaps: ending }, passkeyFingerprint),
     overlapWarning: firstLines([...new Set(ending.map(endingOverlapLine))]),
     isWithinOneTenant: isWithin,
-    introduced: introducedTerms(active.loaded, next.loaded),
+    introduced: [
+      ...introducedTerms(active.loaded, next.loaded),
+      ...(carry.needsLinks ? (['carried counts'] as const) : []),
+    ],
+    counts: { links: carry.links, retired: carry.retired },
     gains: { operator: gains, tenant: isWithin ? gains : anonymousGainsOf(result.diff) },
     ...(voids.length > 0 && { voidWarning: voidWarning(voids) }),
     ...(gain === undefined ? {} : { possibleGain: gain }),

@@ -41,6 +41,7 @@ import {
   type PolicyLog,
   readAnnouncedEdits,
 } from './activations.ts';
+import type { CountKeeper } from './count-keeper.ts';
 import {
   outdatedMessage,
   type ToleratedFindings,
@@ -85,6 +86,7 @@ interface PolicyHolderOptions {
   readonly audit: PolicyLog;
   /** Records the active policy in the state, independently of the audit log. */
   readonly store: PolicyStore;
+  readonly counts?: CountKeeper | undefined;
   /** Known keys and workloads, used to warn about rules that match none of them. */
   readonly names?: (() => Omit<KnownNames, 'trustDomain' | 'evidenceSources'>) | undefined;
   /** A new policy that requires other evidence is rejected. An active one stays, but the affected rules do not match. */
@@ -194,7 +196,7 @@ export class PolicyHolder {
     const bytes = shared?.bytes ?? governed ?? handedOver ?? (await fileUnlessHeld(options, last?.hash));
     const offered =
       compiled?.policy.hash === policyHash(bytes) ? compiled : compileActivePolicy(bytes, names);
-    const { differences = [], mark } = await checkAtStart(options, bytes, last);
+    const { differences = [], mark, counts } = await checkAtStart(options, bytes, last);
     const chosen = underMark(offered, mark);
     const { policy, lastingOverlaps } = chosen;
     await loadPolicyCode(policy);
@@ -205,6 +207,7 @@ export class PolicyHolder {
     holder.#superseded = last?.hash;
     if (last?.hash !== policy.hash || last.lastingOverlaps !== lastingOverlaps) {
       const note = shared?.note ?? { differences, by: '' };
+      await holder.counts?.keep(counts);
       await holder.#record({ ...note, before: last?.hash ?? '', policy, lastingOverlaps });
     }
     const mayDiffer = governed !== undefined || holder.isHeld;
@@ -450,6 +453,10 @@ export class PolicyHolder {
   /** Validates a policy as the replacement of `before`, without applying it. */
   examine(bytes: Uint8Array, before: Uint8Array, how: HowToRead): Promise<PolicyReadResult> {
     return this.#readAgainst(bytes, before, { asksForGain: true, lastingOverlaps: undefined, ...how });
+  }
+
+  get counts(): CountKeeper | undefined {
+    return this.#options.counts;
   }
 
   /** Activates a policy that the cluster has activated or staged here. If it throws, nothing has changed. */
@@ -744,6 +751,7 @@ export class PolicyHolder {
       this.#options.log('warn', 'warning in the new policy', { what: formatSourceIssue(warning) });
     await loadPolicyCode(policy);
     await this.#options.history.keep(bytes);
+    await this.counts?.keep(change.counts);
     await this.#record(
       { before: this.#policy.hash, policy, differences, by, approval, lastingOverlaps },
       recheck,
@@ -856,7 +864,7 @@ async function checkAtStart(
   options: PolicyHolderOptions,
   bytes: Uint8Array,
   last: LoggedPolicy | undefined,
-): Promise<{ readonly differences?: readonly string[]; readonly mark: OverlapMark }> {
+): Promise<Partial<Pick<PolicyReadResult, 'differences' | 'counts'>> & { readonly mark: OverlapMark }> {
   if (options.shared !== undefined) return { mark: options.shared.note.lastingOverlaps };
   if (last?.hash === policyHash(bytes)) return { mark: last.lastingOverlaps };
   if (last === undefined) {
@@ -870,7 +878,7 @@ async function checkAtStart(
   const change = { ...changeToRead(options, bytes, stored, hash), lastingOverlaps };
   const reading = await (options.readPolicy ?? readPolicy)(change);
   if (reading.loaded.issues.length === 0) {
-    return { differences: reading.differences, mark: reading.lastingOverlaps };
+    return { differences: reading.differences, counts: reading.counts, mark: reading.lastingOverlaps };
   }
   throw new PolicyError(reading.loaded.issues);
 }
@@ -889,7 +897,9 @@ function changeToRead(
 ): PolicyToRead {
   const latest = options.hold.latest(active);
   const wasActive = latest !== active && latest === policyHash(bytes);
-  return { bytes, before, wasActive, options: loadOptions(options), several: options.severalKeys?.() };
+  const given = loadOptions(options);
+  const countHistory = options.counts?.history(given.now);
+  return { bytes, before, wasActive, options: { ...given, countHistory }, several: options.severalKeys?.() };
 }
 
 /** Returns the policy file, or the stored policy if a recovery holds the file back. @throws StateError */

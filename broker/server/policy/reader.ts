@@ -2,6 +2,7 @@
 
 import { deserialize } from 'node:v8';
 import { Worker } from 'node:worker_threads';
+import type { CountHistory } from '../../../policy/counting/counts.ts';
 import { compileLoadedPolicy, policySetOf } from '../../../policy/decide/compile.ts';
 import { RuleTable } from '../../../policy/decide/rule-table.ts';
 import type { PolicySet } from '../../../policy/decision.ts';
@@ -46,6 +47,8 @@ export interface PolicyReadResult extends WithFirstFindings {
   readonly lastingOverlaps?: OverlapMark;
   /** The first overlaps that the change ends. */
   readonly overlapWarning?: string | undefined;
+  /** What `CountKeeper` must store before the change is committed. Set if `isCompared`. */
+  readonly counts?: CountHistory | undefined;
   /** Terms that older releases cannot load, and that the previous policy lacks. Set if `isCompared`. */
   readonly introduced?: ReturnType<typeof introducedTerms>;
   /** Set if `isCompared`. */

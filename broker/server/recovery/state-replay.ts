@@ -11,6 +11,7 @@ import type { Entry } from '../../audit/entry/entry-format.ts';
 import type { RestrictionWrites } from '../../state/restriction-writes.ts';
 import type { StateStore } from '../../state/sqlite/database.ts';
 import { BearerRows } from '../../state/tables/bearer-rows.ts';
+import { BudgetRows } from '../../state/tables/budget-rows.ts';
 import { CertificateRows } from '../../state/tables/certificate-rows.ts';
 import { CrlRows } from '../../state/tables/crl-rows.ts';
 import { DestructionRows } from '../../state/tables/destruction-rows.ts';
@@ -26,6 +27,7 @@ import { RotationRows } from '../../state/tables/rotation-rows.ts';
 import { KnownTokenRows, TokenRows } from '../../state/tables/token-rows.ts';
 import { BearerReplay } from './bearer-tokens.ts';
 import { CertificateReplay } from './certificates.ts';
+import { CountLinkReplay } from './count-links.ts';
 import type { Replayer, StateDifferences } from './differences.ts';
 import { FreezeReplay } from './freezes.ts';
 import { DestructionReplay, EncryptionReplay, KeySettingsReplay, RotationReplay } from './keys.ts';
@@ -126,6 +128,7 @@ export function replayersOf(store: StateStore, labels: ReadonlyMap<string, strin
     new DestructionReplay(keys, new DestructionRows(store)),
     new KeySettingsReplay(keys),
     new MinDecryptReplay(new MinDecryptRows(store)),
+    new CountLinkReplay(new BudgetRows(store)),
     new PoolClaimReplay(new PoolClaimRows(store)),
     new RotationReplay(new RotationRows(store)),
     new PlanReplay(new PlanRows(store)),

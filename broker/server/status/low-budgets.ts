@@ -73,7 +73,12 @@ function counterAlarm({ limit, subject, left, max, unit, resetsAt, isLost }: Cou
 
 function lostCountRemedy(limit: string, resetsAt: string): Remedy {
   if (resetsAt === '') {
-    return [{ setting: LIMITS, note: `rename the limit ${limit} or its rule, or remove it` }];
+    return [
+      {
+        setting: LIMITS,
+        note: `raise the \`epoch\` of the limit ${limit}, and set its \`max\` to what should remain`,
+      },
+    ];
   }
   return [
     {

@@ -353,6 +353,9 @@ async function openServices(storage: Storage) {
     log,
   });
   opened.defer(() => enforcement.close());
+  policy.follow(() => enforcement.carried.forget());
+  // A member that starts a staged rollout may go on enforcing the active policy.
+  policy.counts?.follow(() => enforcement.carried.forget());
   const { clock } = enforcement;
   const deciding = { ...base, policy, freezes, reader: audit.reader, clock };
   const evidence = new EvidenceStore(new FileStorage(config.audit.directory), audit);
@@ -612,6 +615,7 @@ async function assembleCore(
     budgets: new BudgetSurvey({
       policy: () => policy.current,
       usage: new BudgetUsage(store),
+      carried: services.enforcement.carried,
       periods: services.enforcement.periods,
       clock: services.enforcement.clock,
       cluster,

@@ -16,6 +16,7 @@ import { PolicyCursorRows } from '../../state/tables/policy-cursor-rows.ts';
 import { PolicyRows } from '../../state/tables/policy-rows.ts';
 import type { LastmileConfig } from '../config/config.ts';
 import type { ClusterPolicy } from '../policy/cluster/cluster-policy.ts';
+import { CountKeeper } from '../policy/count-keeper.ts';
 import { PolicyHistory } from '../policy/history.ts';
 import { type CompiledPolicy, PolicyHolder, type SharedStart } from '../policy/policy-holder.ts';
 import { RecoveryHold } from '../policy/recovery-hold.ts';
@@ -85,6 +86,7 @@ async function openHolder(
     trustDomain: config.trustDomain,
     audit,
     store: asPort(new PolicyRows(store)),
+    counts: new CountKeeper(store, audit),
     evidenceSources: evidenceSources(config),
     severalKeys: () => perTokenKeysIn(catalog),
     names: () => ({

@@ -5,6 +5,7 @@
 
 import type { LoadedPolicy } from '../../../policy/load/load.ts';
 import type { CapabilityWithTable } from '../sqlite/first-use-tables.ts';
+import { CountHistoryRows } from '../tables/count-history.ts';
 import type { CapabilityRow, RowWithTable } from './row.ts';
 import { voidedTenantTerms } from './tenant-overlaps.ts';
 import { reopenedKeys } from './typed-keys.ts';
@@ -29,6 +30,27 @@ const TABLE = {
     neededBy: 'running members',
     inPolicy: 'never',
     rollback: { effect: 'warns', uses: voidedTenantTerms },
+  },
+  epoch: {
+    neededBy: 'every member',
+    inPolicy: ({ rules, namedLimits }) => {
+      const ofRules = rules.flatMap(({ dynamic }) => (dynamic ? [...dynamic.limits, ...dynamic.guards] : []));
+      return [...namedLimits, ...ofRules].some(({ epoch }) => epoch !== undefined);
+    },
+    rollback: 'stores nothing',
+  },
+  'carried counts': {
+    neededBy: 'every member',
+    inPolicy: 'never',
+    rollback: {
+      effect: 'warns',
+      uses: ({ store }) =>
+        new CountHistoryRows(store).links(Date.now()).length === 0
+          ? []
+          : [
+              'forgets what renamed, named or merged limits and guards counted under their other names: lower each `max` by that amount, and freeze such rules with guards',
+            ],
+    },
   },
 } satisfies Record<string, CapabilityRow> & Record<CapabilityWithTable, RowWithTable>;
 

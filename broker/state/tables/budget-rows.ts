@@ -7,7 +7,7 @@ import { CalendarBudgets } from './calendar-budgets.ts';
 /** Budgets are reserved through `Claim`s, not through this port. */
 export type BudgetStore = Port<Pick<BudgetRows, 'used' | 'all' | 'raise'>>;
 
-interface BudgetUse {
+export interface BudgetUse {
   readonly counter: string;
   readonly subject: string;
   readonly amount: number;

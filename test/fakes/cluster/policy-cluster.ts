@@ -14,6 +14,7 @@ import { Failure } from '../../../broker/common/errors/failure.ts';
 import { ClusterPolicy } from '../../../broker/server/policy/cluster/cluster-policy.ts';
 import type { Rollout } from '../../../broker/server/policy/cluster/policy-changes.ts';
 import { compressPolicy } from '../../../broker/server/policy/cluster/policy-compression.ts';
+import { CountKeeper } from '../../../broker/server/policy/count-keeper.ts';
 import { PolicyHistory } from '../../../broker/server/policy/history.ts';
 import { PolicyHolder } from '../../../broker/server/policy/policy-holder.ts';
 import { RecoveryHold } from '../../../broker/server/policy/recovery-hold.ts';
@@ -204,6 +205,7 @@ export class PolicyBroker {
           administrators,
           trustDomain: 'example.org',
           store: known,
+          counts: new CountKeeper(store, common.audit),
           shared,
         }),
     });

@@ -12,8 +12,8 @@ import { editYaml } from '../../fakes/instance-config.ts';
 const key = 'release/code';
 // The month must not end during the test.
 const zone = new Date().getUTCHours() < 18 ? 'UTC' : 'Asia/Tokyo';
-const rule = (head: string, max: number) => `
-  - { ${head}, workloads: ["${PAYMENTS}"], keys: [${key}], operations: [sign], limits: [{ max: ${max}, per: month, zone: ${zone}, by: key }] }
+const rule = (head: string, max: number, epoch = 1) => `
+  - { ${head}, workloads: ["${PAYMENTS}"], keys: [${key}], operations: [sign], limits: [{ max: ${max}, per: month, zone: ${zone}, by: key, epoch: ${epoch} }] }
 `;
 
 it('a bridged month serves what remains, with no warning and no posture failure', async () => {
@@ -35,7 +35,8 @@ it('a bridged month serves what remains, with no warning and no posture failure'
   instance = await serveInstance({ parent: join(directory, '..'), directory });
 
   const [, end] = /count was lost; [^"]*wait until (\S+) /.exec(await lastmile('status --json'));
-  const bridged = rule(`id: releases, not-before: "${end}"`, 1000) + rule(`id: rest, not-after: "${end}"`, 1);
+  const bridged =
+    rule(`id: releases, not-before: "${end}"`, 1000) + rule(`id: rest, not-after: "${end}"`, 1, 2);
   const policy = join(directory, 'policy.yaml');
   writeFileSync(policy, readFileSync(policy, 'utf8').replace(original, bridged));
   expect(await lastmile('policy reload')).not.toContain('add up');

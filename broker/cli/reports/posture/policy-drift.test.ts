@@ -91,7 +91,7 @@ const limitCases = (prefix) => ({
   per: ['1h', '1s'],
   by: ['rule', 'workload'],
   unit: ['bytes', 'calls'],
-  window: ['smooth', 'fixed'],
+  epoch: [1, 2],
   burst: [1, 5],
   // Another zone has a fresh counter.
   zone: ['UTC', 'Asia/Tokyo', { [`${prefix}.per`]: 'month' }],
@@ -353,6 +353,9 @@ const CASES = [
     doing('sign-jwt', { 'rules.guards': [{}] }),
     each('monotonic unique', ['int(request.jwt.claims.height)', 'int(request.jwt.claims.nonce)']),
   ),
+  under('rules.guards', doing('sign-jwt', { 'rules.guards': [{ unique: 'request.jwt.n' }] }), {
+    epoch: [1, 2],
+  }),
   under(
     'rules.quorum',
     { 'rules.quorum': QUORUM },
@@ -370,6 +373,7 @@ const CASES = [
 
 /** The settings that are no security control, by reason. */
 const IRRELEVANT = {
+  'every window slides': ['rules.limits.window', 'limits.name.window'],
   'has one value': ['version'],
   'is free text': [
     'rules.owner',
@@ -436,8 +440,8 @@ const UNORDERED = Object.values({
     rules.statements.issuer rules.statements.subject rules.jwt.notBefore rules.quorum.emergency`,
   'other evidence may then meet the rule': 'rules.evidence.has rules.evidence.strength',
   'the change starts new counters': `rules.id rules.guards keys.decryptionEpoch
-    rules.limits.per rules.limits.by rules.limits.unit rules.limits.window rules.limits.zone
-    limits.name.per limits.name.by limits.name.unit limits.name.window limits.name.zone`,
+    rules.limits.per rules.limits.by rules.limits.unit rules.limits.epoch rules.limits.zone
+    limits.name.per limits.name.by limits.name.unit limits.name.epoch limits.name.zone`,
   'the diff compares only the text': `governance.of governance.all.of lifecycle.quorum.of lifecycle.quorum.all.of
     governance.any.of governance.any.all.of lifecycle.quorum.any.of lifecycle.quorum.any.all.of
     certificateProfiles.subject certificateProfiles.names.uri certificateProfiles.names.email

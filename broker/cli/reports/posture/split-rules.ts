@@ -6,7 +6,7 @@ import type { LoadedPolicy } from '../../../../policy/load/load.ts';
 import type { LoadedRule } from '../../../../policy/load/load-rule.ts';
 import { type Pattern, patternsOverlap } from '../../../../policy/rule/pattern.ts';
 
-/** A part with a new id has fresh counters. Under a window up to this long, that makes no difference a day later. */
+/** A part with a new id has counters of its own. Under a window up to this long, that makes no difference a day later. */
 const MAX_WINDOW_MS = 86_400_000;
 
 /** Returns a test for the id of an allow rule in `after`. It judges only the state that the broker keeps by rule id. */

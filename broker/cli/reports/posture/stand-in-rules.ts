@@ -43,7 +43,7 @@ function standInRules(before: PolicyText, after: PolicyText, losses: readonly nu
   for (const copy of after.loaded.rules) {
     const notAfter = copy.dynamic?.schedule.notAfter;
     if (notAfter === undefined || known.has(copy.id)) continue;
-    // The copy's guards would have no history.
+    // The copy's guards have a history only if it came in the change that postponed the original.
     if (copy.dynamic?.guards.length !== 0) continue;
     const terms = termsOf(after, copy, COPIED);
     const original = before.loaded.rules.find((rule) =>
@@ -71,7 +71,7 @@ function termsOf({ document: { rules } }: PolicyText, { index, id }: LoadedRule,
 }
 
 function mayReplace(limit: Limit, next: Limit, isLost: boolean): boolean {
-  const kindOf = (one: Limit) => ({ ...one, id: '', name: '', max: 0 });
+  const kindOf = (one: Limit) => ({ ...one, id: '', name: '', max: 0, epoch: 0 });
   if (!isDeepStrictEqual(kindOf(limit), kindOf(next))) return false;
   if (next.max > limit.max) return false;
   if (isLost || next.id === limit.id) return true;

@@ -122,7 +122,7 @@ export const POLICY_ALARMS = {
     severity: 'critical',
     about: 'limits',
     cause: 'A budget counts as used up because its count was lost.',
-    ends: 'Start a new counter, or wait for its next period.',
+    ends: 'Raise its `epoch`, or wait for its next period.',
   },
   'budgets-unreadable': {
     severity: 'critical',

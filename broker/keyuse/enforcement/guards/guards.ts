@@ -35,11 +35,20 @@ const MESSAGES: Readonly<Partial<Record<Refusal['why'], string>>> = {
 export class Guards {
   readonly #state: Pick<ReservationStore, 'reserve'>;
   readonly #maxValues: number;
+  readonly #formerIds: (id: string) => readonly string[];
   /** The highest number that may have been signed, by guard and key. The store can discard lower ones. */
   readonly #signed = new Map<string, bigint>();
 
-  /** A `unique` guard refuses new values once it has `maxValues` for a key. 10,000,000 take about 1 GB. */
-  constructor(state: Pick<ReservationStore, 'reserve'>, maxValues = 10_000_000) {
+  /**
+   * @param maxValues a `unique` guard refuses new values once it has this many for a key. 10,000,000 take about 1 GB.
+   * @param formerIds returns the other histories of a guard, in which its values are reserved too
+   */
+  constructor(
+    state: Pick<ReservationStore, 'reserve'>,
+    maxValues = 10_000_000,
+    formerIds: (id: string) => readonly string[] = () => [],
+  ) {
+    this.#formerIds = formerIds;
     this.#state = state;
     this.#maxValues = maxValues;
   }
@@ -56,8 +65,11 @@ export class Guards {
   ): Promise<GuardReservation> {
     if (content.length !== CONTENT_BYTES) throw new TypeError('content must be a SHA-256');
     const claims: GuardClaim[] = [];
-    for (const guard of guards) {
-      const claim = this.#claim(guard, key, content);
+    const histories = guards.flatMap((guard) =>
+      [guard.id, ...this.#formerIds(guard.id)].map((id) => ({ id, guard })),
+    );
+    for (const { id, guard } of histories) {
+      const claim = this.#claim({ ...guard, id }, key, content);
       if (typeof claim === 'string') return { ok: false, guard, message: claim };
       claims.push(claim);
     }
@@ -71,8 +83,11 @@ export class Guards {
         isUnacknowledged: isUnacknowledged(cause),
       });
     }
-    if (refusal !== undefined)
-      return { ok: false, guard: guards[refusal.claim]!, message: MESSAGES[refusal.why] ?? refusal.why };
+    if (refusal !== undefined) {
+      const guard = histories[refusal.claim]?.guard;
+      if (guard === undefined) throw new RangeError('the store refused a claim that was not made');
+      return { ok: false, guard, message: MESSAGES[refusal.why] ?? refusal.why };
+    }
     return {
       ok: true,
       returns: claims.map((claim) => ({ kind: 'give-back', claim })),

@@ -22,7 +22,7 @@ export function budgetWaitMs({ limit, amount, period }: Charge): number | undefi
 }
 
 export function budgetClaim(charge: Charge, maxSubjects: number): BudgetClaim {
-  const { limit, subject, amount, period } = charge;
-  const max = period?.isUsable === false ? NO_CAPACITY : limit.max;
+  const { limit, subject, amount, period, carried = 0 } = charge;
+  const max = period?.isUsable === false ? NO_CAPACITY : Math.max(NO_CAPACITY, limit.max - carried);
   return { kind: 'budget', counter: counterOf(charge), subject, amount, max, maxSubjects };
 }

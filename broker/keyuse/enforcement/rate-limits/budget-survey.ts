@@ -9,12 +9,14 @@ import { Failure } from '../../../common/errors/failure.ts';
 import type { BudgetCounter__Output as Counter } from '../../../proto/gen/lastmile/v1/BudgetCounter.ts';
 import type { Cluster } from '../../../state/cluster/cluster.ts';
 import type { BudgetUsage, SubjectUsage } from '../../../state/tables/budget-usage.ts';
+import type { CarriedCounts } from '../carried-counts.ts';
 import type { ChargedPeriod, PeriodSelector } from './period-selector.ts';
 import { isLossWatched, isWatchedBudget, watchedSubjects } from './watched-budgets.ts';
 
 interface BudgetSurveyOptions {
   readonly policy: () => Pick<PolicySet, 'budgets'>;
   readonly usage: BudgetUsage;
+  readonly carried?: Pick<CarriedCounts, 'formerBudgets'>;
   readonly periods: Pick<PeriodSelector, 'select'>;
   readonly clock: { now(): number };
   readonly cluster: Pick<Cluster, 'catchUp'> | undefined;
@@ -103,7 +105,8 @@ export class BudgetSurvey {
     const period = limit.calendar && periods.select(limit.id, limit.calendar);
     const id = period === undefined ? limit.id : periodCounter(limit.id, period.name);
     const unused = unusedCounter(budget, period);
-    if (usage.isSpent(id)) {
+    const ids = [id, ...(this.#options.carried?.formerBudgets(limit, period?.name) ?? [])];
+    if (ids.some((one) => usage.isSpent(one))) {
       const isLow = isLossWatched(budget, clock.now());
       yield [{ ...unused, used: limit.max, left: 0, isLost: true, isLow }];
       return;
@@ -119,7 +122,7 @@ export class BudgetSurvey {
       return { ...unused, subject, used, left, isLow: used >= lowFrom && isWatched(subject) };
     };
     let isUsed = false;
-    for (const rows of usage.pages(id)) {
+    for (const rows of usage.pages(...ids)) {
       const selected = key === '' ? rows : rows.filter(({ subject }) => isCounterOfKey(limit, subject, key));
       isUsed ||= selected.length > 0;
       yield selected.map(counterOf);

@@ -15,6 +15,10 @@ export interface Charge {
   readonly amount: number;
   /** Required for a calendar limit. */
   readonly period?: ChargedPeriod | undefined;
+  /** The ids of other rate limits whose uses count for this one. */
+  readonly formerWindows?: readonly string[];
+  /** What the subject has used of other budgets that count for this one. Infinity if such a count was lost. */
+  readonly carried?: number;
 }
 
 interface LimitedUse {

@@ -222,7 +222,19 @@ export class MemoryLimits {
   }
 
   #waitFor({ charge, plan, counter, before }: Step, nowMs: number): number | undefined {
-    return counter.window.waitFor(before + charge.amount, charge.limit.max, plan.burst, nowMs);
+    const amount = before + charge.amount;
+    const { max } = charge.limit;
+    const own = counter.window.waitFor(amount, max, plan.burst, nowMs);
+    if (charge.formerWindows === undefined) return own;
+    const former = charge.formerWindows.map((id) => this.#formerWindow(id, charge, nowMs));
+    const together = counter.window.with(former, nowMs).waitFor(amount, max, undefined, nowMs);
+    return together === undefined ? own : Math.max(together, own ?? 0);
+  }
+
+  /** Stores no counter, so that a policy change takes no more room in the table. */
+  #formerWindow(id: string, { limit: { perMs = 0 }, subject }: Charge, nowMs: number): SmoothWindow {
+    const known = this.#counters.get(nameOf(familyOf(id, perMs), subject));
+    return known?.window ?? new SmoothWindow(perMs, this.#usage(id, subject, perMs, nowMs), nowMs);
   }
 
   #plan(limit: Limit): Plan {
@@ -231,7 +243,7 @@ export class MemoryLimits {
       const { perMs } = limit;
       if (!(limit.max >= 0) || (perMs !== undefined && !(perMs >= 1)))
         throw new TypeError(`limit \`${limit.id}\` has no usable numbers`);
-      plan = { family: `${perMs ?? 'life'} ${limit.id}`, burst: burstOf(limit) };
+      plan = { family: familyOf(limit.id, perMs), burst: burstOf(limit) };
       this.#plans.set(limit, plan);
     }
     return plan;
@@ -242,9 +254,7 @@ export class MemoryLimits {
     const known = this.#counters.get(name);
     if (known !== undefined) return known;
     const perMs = limit.perMs!;
-    // Once the process has run for a whole window, all relevant usage is in memory.
-    const isRemembered = nowMs - this.#options.startedMs < perMs;
-    const history = isRemembered ? this.#usage(limit.id, subject, perMs, nowMs) : undefined;
+    const history = this.#usage(limit.id, subject, perMs, nowMs);
     const counter = { family, window: new SmoothWindow(perMs, history, nowMs) };
     this.#counters.set(name, counter);
     this.#subjects.set(family, (this.#subjects.get(family) ?? 0) + 1);
@@ -285,9 +295,11 @@ export class MemoryLimits {
     }
   }
 
-  #usage(...of: Parameters<UsageHistory['usage']>): readonly UsageSpan[] | undefined {
+  #usage(id: string, subject: string, perMs: number, nowMs: number): readonly UsageSpan[] | undefined {
+    // Once the process has run for a whole window, all relevant usage is in memory.
+    if (nowMs - this.#options.startedMs >= perMs) return undefined;
     try {
-      return this.#options.history?.usage(...of);
+      return this.#options.history?.usage(id, subject, perMs, nowMs);
     } catch (cause) {
       throw asBusy('limits cannot be read', cause);
     }
@@ -309,6 +321,10 @@ function budgetRefusal(budgets: readonly Charge[], refusal: Refusal | undefined)
   if (refusal.why !== 'used-up') throw tooManySubjects();
   const charge = budgets[refusal.claim]!;
   return { ok: false, limit: charge.limit, retryAfterMs: budgetWaitMs(charge) };
+}
+
+function familyOf(id: string, perMs: number | undefined): string {
+  return `${perMs ?? 'life'} ${id}`;
 }
 
 function nameOf(family: string, subject: string): string {

@@ -71,6 +71,25 @@ describe('the policy of a cluster', () => {
     await has(c, text);
   });
 
+  it('renames a limit only once every member can keep its count, and links the counters at all of them', async () => {
+    using _ = vi.spyOn(reader, 'readPolicy').mockImplementation(async (policy) => analysePolicy(policy));
+    const renamed = hourly(1).replace('"id":"k"', '"id":"renamed"');
+    await using all = new PolicyCluster(hourly(1));
+    const [a, b, c] = all.brokers;
+    await all.start();
+    await expect(a.activate(renamed, 'at-once')).rejects.toThrow('`carried counts`: upgrade and start b, c,');
+    for (const { member } of [b, c]) {
+      announceCapabilities(member.cluster);
+      member.cluster.announce();
+    }
+    await a.until(() => a.member.cluster.peers().every(({ reports }) => 'features' in reports));
+    await a.activate(renamed, 'at-once');
+    await has(c, renamed);
+    expect(c.policy.holder.counts?.history(Date.now()).links).toContainEqual(
+      expect.objectContaining({ to: 'renamed/key/calls/1h/smooth', from: 'k/key/calls/1h/smooth' }),
+    );
+  });
+
   it('changes a policy that already has a recent term, although a member has never started', async () => {
     using _ = gateLimits();
     await using all = new PolicyCluster(hourly(2));

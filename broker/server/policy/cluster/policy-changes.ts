@@ -145,7 +145,7 @@ export class ClusterPolicyChanges {
   /** Chooses the rollout, and returns its commit. */
   #prepare(
     { latest, active }: VerifiedActivations,
-    { bytes, policy, differences, requirement, possibleGain: gain, lastingOverlaps }: PolicyChange,
+    { bytes, policy, differences, requirement, possibleGain: gain, lastingOverlaps, counts }: PolicyChange,
     { by, why, rollout, isAmendment }: ActivationRequest,
   ): (clearance: Clearance) => Promise<Activation> {
     const atOnce = lastmile`policy activate --hash ${policy.hash} --at-once --reason '…'`;
@@ -180,6 +180,7 @@ export class ClusterPolicyChanges {
       const lack = await this.#options.chain.rejectionReason(active, activation, latest.number + 1);
       if (lack !== undefined) throw new Failure('CONFLICT', lack, { because: 'change-rejected' });
       if (approval !== undefined) this.#follower.approvals.set(activation.id, approval);
+      await this.#options.holder.counts?.keep(counts);
       await this.#commit(latest.inForce, activation, { plan, overtakes, bytes, recheck });
       return activation;
     };

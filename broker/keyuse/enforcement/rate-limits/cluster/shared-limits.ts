@@ -7,7 +7,7 @@ import { Failure } from '../../../../common/errors/failure.ts';
 import type { Cluster } from '../../../../state/cluster/cluster.ts';
 import type { StateStore } from '../../../../state/sqlite/database.ts';
 import { type Port, portOf } from '../../../../state/sqlite/port.ts';
-import { type WindowClaim, WindowRows } from '../../../../state/tables/window-rows.ts';
+import { type WindowClaim, type WindowRow, WindowRows } from '../../../../state/tables/window-rows.ts';
 import {
   type ReservationStore,
   SqliteWriter,
@@ -125,12 +125,12 @@ export class SharedLimits {
     };
     let admission: Admission | undefined;
     try {
-      for (const { limit, subject, amount } of windows) {
-        if (isExact(limit)) continue;
-        const lease = this.#leaseOf(limit, subject);
-        const taken = lease.take(limit, amount) ?? (await lease.takeAfterRefill(limit, amount));
-        if (typeof taken === 'number')
-          return await this.#preferBudgetRefusal(exhausted(limit, taken), charges);
+      for (const charge of windows) {
+        if (isExact(charge.limit)) continue;
+        const taken = this.#takeLeased(charge) ?? (await this.#takeAfterRefill(charge));
+        if (typeof taken === 'number') {
+          return await this.#preferBudgetRefusal(exhausted(charge.limit, taken), charges);
+        }
         undos.push(taken);
       }
       admission =
@@ -161,6 +161,39 @@ export class SharedLimits {
     this.#prune();
   }
 
+  #takeLeased(charge: Charge): Undo | undefined {
+    const { limit, subject, amount, formerWindows = [] } = charge;
+    for (const id of formerWindows) {
+      // Its unspent part counts as used until it is returned.
+      const former = this.#leases.get(familyOf({ ...limit, id }))?.get(subject);
+      if (former !== undefined && former.left > 0) former.recalled();
+    }
+    return this.#leaseOf(limit, subject).take(this.#remaining(charge), amount);
+  }
+
+  /** Returns the milliseconds to wait if the limit is exhausted. */
+  async #takeAfterRefill(charge: Charge): Promise<Undo | number> {
+    const { limit, subject, amount } = charge;
+    const taken = await this.#leaseOf(limit, subject).takeAfterRefill(this.#remaining(charge), amount);
+    if (taken !== Number.POSITIVE_INFINITY || amount > limit.max) return taken;
+    return this.#windowRefusal(charge)?.retryAfterMs ?? MAINTENANCE_MS;
+  }
+
+  /** Returns the limit, less what its former windows hold. */
+  #remaining(charge: Charge): Limit {
+    const { limit } = charge;
+    if (charge.formerWindows === undefined) return limit;
+    const carried = this.#formerRows(charge).reduce((sum, { amount }) => sum + amount, 0);
+    return { ...limit, max: Math.max(0, limit.max - carried) };
+  }
+
+  #formerRows(charge: Charge): WindowRow[] {
+    const { formerWindows = [] } = charge;
+    return formerWindows.flatMap((counter) =>
+      this.#replica.rows({ ...this.#ages.windowOf(charge), counter }),
+    );
+  }
+
   async #claim(exact: readonly Charge[], writes: readonly Write[], release: Undo): Promise<Admission> {
     // Check the local replica first, so that repeated refused requests write nothing to the journal.
     const full =
@@ -173,7 +206,7 @@ export class SharedLimits {
       const { amount } = charge;
       return {
         kind: 'window',
-        ...this.#ages.windowOf(charge),
+        ...this.#ages.windowOf({ ...charge, limit: this.#remaining(charge) }),
         id: randomUUID(),
         amount,
       } satisfies WindowClaim;
@@ -195,7 +228,7 @@ export class SharedLimits {
     if (charge.limit.perMs === undefined) return undefined;
     const window = this.#ages.windowOf(charge);
     const spent = this.#replica.rows(window).filter(({ holder }) => holder === null);
-    const waitMs = this.#ages.waitFor(charge.amount, window, spent);
+    const waitMs = this.#ages.waitFor(charge.amount, window, [...spent, ...this.#formerRows(charge)]);
     return waitMs === undefined ? undefined : exhausted(charge.limit, waitMs);
   }
 
