@@ -2,9 +2,9 @@ import { randomBytes } from 'node:crypto';
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { beforeEach, expect, it, onTestFinished, vi } from 'vitest';
-import { FOREVER } from '../../policy/counting/counts.ts';
 import { diffPolicies } from '../../policy/diff/diff.ts';
 import { diffLines } from '../../policy/diff/format-diff.ts';
+import { FOREVER } from '../../policy/load/counts.ts';
 import { AgedLog } from '../../test/fakes/audit/aged-log.ts';
 import {
   API,
@@ -23,9 +23,9 @@ import { asPort } from '../state/sqlite/port.ts';
 import { BudgetRows } from '../state/tables/budget-rows.ts';
 import { historyRows } from '../state/tables/count-history.ts';
 import { SqliteWriter } from '../state/tables/writes.ts';
-import { CarriedCounts } from './enforcement/carried-counts.ts';
 import { GuessCounter } from './enforcement/guess-counter.ts';
 import { openEnforcement } from './enforcement/open-enforcement.ts';
+import { CarriedCounts } from './enforcement/rate-limits/carried-counts.ts';
 import { MemoryLimits } from './enforcement/rate-limits/memory-limits.ts';
 
 const key = 'app/recovery';

@@ -1,6 +1,6 @@
 /** Compares two policies, reporting both the changes to their text and the resulting changes in access. */
 
-import { type CarryPlan, planCarry } from '../counting/carry.ts';
+import { type CarryPlan, planCarry } from '../load/carry.ts';
 import type { PolicyOptions } from '../load/load.ts';
 import { type PolicyText, readPolicyText } from '../load/policy-text.ts';
 import type { SourceIssue } from '../source/source-issue.ts';

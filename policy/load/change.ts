@@ -1,11 +1,11 @@
 /** Loads a policy as the replacement of the active one. Every path that changes a policy decides here. */
 
-import { refuseLostCounts } from '../counting/carry.ts';
 import { type Finding, issuesOf } from '../source/finding.ts';
 import { Report } from '../source/report.ts';
 import type { SourceIssue } from '../source/source-issue.ts';
 import { type ComposedPolicy, composePolicy, tenantFileName } from '../tenants/compose.ts';
 import { splitPolicy } from '../tenants/parts.ts';
+import { refuseLostCounts } from './carry.ts';
 import { reachesFurther } from './finding-reach.ts';
 import {
   type LoadedPolicy,

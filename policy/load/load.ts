@@ -1,7 +1,6 @@
 /** Loads a policy file into validated rules, collecting errors and warnings with their positions in one pass. */
 
 import { LRUCache } from 'lru-cache';
-import type { CountHistory } from '../counting/counts.ts';
 import type { CertificateProfile, Limit } from '../decision.ts';
 import { parseDuration } from '../names/duration.ts';
 import type { Approver, Governance } from '../quorum.ts';
@@ -29,6 +28,7 @@ import { checkGuessLimits } from './check-guess-limits.ts';
 import { checkOverlaps } from './check-overlaps.ts';
 import { checkRunClaims } from './check-run-claims.ts';
 import { RuleCompactor } from './compact-rules.ts';
+import type { CountHistory } from './counts.ts';
 import { warnOfUnguardedMethods } from './lifecycle-guards.ts';
 import { loadLimitUsers } from './limit-users.ts';
 import { type KnownNames, lintRules } from './lint-rules.ts';

@@ -1,8 +1,8 @@
 /** Tests linked counters in a cluster whose members enforce different policies, as in a staged rollout. */
 
 import { expect, it, onTestFinished } from 'vitest';
-import { FOREVER } from '../../../policy/counting/counts.ts';
 import type { Allowance, Limit } from '../../../policy/decision.ts';
+import { FOREVER } from '../../../policy/load/counts.ts';
 import { MemoryCluster } from '../../../test/fakes/cluster/memory-cluster.ts';
 import { Consuming } from '../../../test/fakes/key-use/enforcement-fixture.ts';
 import { portOf } from '../../state/sqlite/port.ts';

@@ -1,13 +1,13 @@
 /** Enforces `maxDecryptions` with one lifetime budget for each ciphertext. See docs/guides/passcode-recovery.md. */
 
-import { guessCountId } from '../../../policy/counting/counts.ts';
 import type { GuessLimit } from '../../../policy/decision.ts';
+import { guessCountId } from '../../../policy/load/counts.ts';
 import type { EntryDraft } from '../../audit/entry/entry.ts';
 import { Failure } from '../../common/errors/failure.ts';
 import type { BudgetStore } from '../../state/tables/budget-rows.ts';
 import { ANY_SUBJECTS, type BudgetClaim } from '../../state/tables/budget-rows.ts';
 import type { ReservationStore } from '../../state/tables/writes.ts';
-import type { CarriedCounts } from './carried-counts.ts';
+import type { CarriedCounts } from './rate-limits/carried-counts.ts';
 import type { LoggedCharge } from './rate-limits/charges.ts';
 import { asBusy } from './rate-limits/memory-limits.ts';
 

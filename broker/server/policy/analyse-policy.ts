@@ -1,6 +1,5 @@
 /** Parses and checks a policy, and compares it with the previous one. A broker runs this in a thread: see reader.ts. */
 
-import { planCarry } from '../../../policy/counting/carry.ts';
 import { anyGain } from '../../../policy/diff/any-gain.ts';
 import { diffPolicyTexts } from '../../../policy/diff/diff.ts';
 import { diffLines, voidWarning } from '../../../policy/diff/format-diff.ts';
@@ -12,6 +11,7 @@ import {
   type StoredText,
 } from '../../../policy/diff/lasting-overlaps.ts';
 import { isWithinOneTenant } from '../../../policy/diff/tenant-diff.ts';
+import { planCarry } from '../../../policy/load/carry.ts';
 import { readActivePolicy, readPolicyChange } from '../../../policy/load/change.ts';
 import type { PolicyOptions } from '../../../policy/load/load.ts';
 import { MAX_ISSUES } from '../../../policy/source/report.ts';

@@ -1,6 +1,6 @@
 /** Stores and audits the links that keep counts across a policy change. */
 
-import type { CountHistory, CountLink } from '../../../policy/counting/counts.ts';
+import type { CountHistory, CountLink } from '../../../policy/load/counts.ts';
 import type { AuditLog, EntryDraft } from '../../audit/entry/entry.ts';
 import { BOUNDS, type Entry } from '../../audit/entry/entry-format.ts';
 import type { StateStore } from '../../state/sqlite/database.ts';

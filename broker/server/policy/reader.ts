@@ -2,12 +2,12 @@
 
 import { deserialize } from 'node:v8';
 import { Worker } from 'node:worker_threads';
-import type { CountHistory } from '../../../policy/counting/counts.ts';
 import { compileLoadedPolicy, policySetOf } from '../../../policy/decide/compile.ts';
 import { RuleTable } from '../../../policy/decide/rule-table.ts';
 import type { PolicySet } from '../../../policy/decision.ts';
 import type { GainsByReader } from '../../../policy/diff/gains.ts';
 import { RuleCompactor } from '../../../policy/load/compact-rules.ts';
+import type { CountHistory } from '../../../policy/load/counts.ts';
 import { type LoadedPolicy, loadPolicy, type PolicyOptions } from '../../../policy/load/load.ts';
 import type { LoadedRule } from '../../../policy/load/load-rule.ts';
 import { SerialWork } from '../../common/serial-work.ts';

@@ -1,6 +1,6 @@
 /** Restores the links between counters from the audit log, so that a stale state does not reset a renamed limit or guard. */
 
-import type { CountLink } from '../../../policy/counting/counts.ts';
+import type { CountLink } from '../../../policy/load/counts.ts';
 import type { Entry } from '../../audit/entry/entry-format.ts';
 import type { BudgetRows } from '../../state/tables/budget-rows.ts';
 import { historyRows } from '../../state/tables/count-history.ts';

@@ -3,7 +3,7 @@
  * budgets, whose amount is its expiry, so every release replicates it, backs it up and never lowers it.
  */
 
-import type { Count, CountHistory, CountLink } from '../../../policy/counting/counts.ts';
+import type { Count, CountHistory, CountLink } from '../../../policy/load/counts.ts';
 import { type Pattern, parseKeyPattern, parseSpiffeIdPattern } from '../../../policy/rule/pattern.ts';
 import type { StateStore } from '../sqlite/database.ts';
 import type { BudgetUse } from './budget-rows.ts';

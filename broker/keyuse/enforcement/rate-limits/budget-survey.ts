@@ -9,7 +9,7 @@ import { Failure } from '../../../common/errors/failure.ts';
 import type { BudgetCounter__Output as Counter } from '../../../proto/gen/lastmile/v1/BudgetCounter.ts';
 import type { Cluster } from '../../../state/cluster/cluster.ts';
 import type { BudgetUsage, SubjectUsage } from '../../../state/tables/budget-usage.ts';
-import type { CarriedCounts } from '../carried-counts.ts';
+import type { CarriedCounts } from './carried-counts.ts';
 import type { ChargedPeriod, PeriodSelector } from './period-selector.ts';
 import { isLossWatched, isWatchedBudget, watchedSubjects } from './watched-budgets.ts';
 

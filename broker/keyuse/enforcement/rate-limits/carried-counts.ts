@@ -1,13 +1,13 @@
 /** Tells limits and guards which other counters and histories count for them, since a policy change linked them. */
 
-import { periodCounter, periodNamed } from '../../../policy/counting/calendar-period.ts';
-import type { CountLink } from '../../../policy/counting/counts.ts';
-import type { Limit } from '../../../policy/decision.ts';
-import type { StateStore } from '../../state/sqlite/database.ts';
-import { BudgetRows } from '../../state/tables/budget-rows.ts';
-import { BudgetUsage } from '../../state/tables/budget-usage.ts';
-import { CountHistoryRows } from '../../state/tables/count-history.ts';
-import type { Charge } from './rate-limits/charges.ts';
+import { periodCounter, periodNamed } from '../../../../policy/counting/calendar-period.ts';
+import type { Limit } from '../../../../policy/decision.ts';
+import type { CountLink } from '../../../../policy/load/counts.ts';
+import type { StateStore } from '../../../state/sqlite/database.ts';
+import { BudgetRows } from '../../../state/tables/budget-rows.ts';
+import { BudgetUsage } from '../../../state/tables/budget-usage.ts';
+import { CountHistoryRows } from '../../../state/tables/count-history.ts';
+import type { Charge } from './charges.ts';
 
 const NONE: readonly string[] = [];
 

@@ -3,8 +3,6 @@
  * requests keeps that count if it measures the same, and is refused if it does not. Only a higher `epoch` starts afresh.
  */
 
-import type { PolicyComparison } from '../load/change.ts';
-import type { LoadedPolicy } from '../load/load.ts';
 import type { YamlPath } from '../source/source.ts';
 import {
   afreshLine,
@@ -14,6 +12,8 @@ import {
   type Shown,
   splitMessage,
 } from './carry-messages.ts';
+import type { PolicyComparison } from './change.ts';
+import { type Predecessor, Succession } from './count-succession.ts';
 import {
   type CountHistory,
   type CountLink,
@@ -22,7 +22,7 @@ import {
   measuresSame,
   type PolicyCount,
 } from './counts.ts';
-import { type Predecessor, Succession } from './succession.ts';
+import type { LoadedPolicy } from './load.ts';
 
 /** Its `links` and `retired` are what the broker must add to its history before it activates the change. */
 export interface CarryPlan extends CountHistory {

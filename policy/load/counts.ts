@@ -1,16 +1,16 @@
 /** Lists what a policy counts: each limit, guard and `maxDecryptions`, with the requests that it applies to. */
 
 import { normalSpelling } from '../condition/spelling.ts';
+import { isSameZone, periodOf } from '../counting/calendar-period.ts';
 import type { Limit } from '../decision.ts';
-import type { LoadedPolicy } from '../load/load.ts';
-import type { LoadedRule } from '../load/load-rule.ts';
 import { canonical } from '../names/canonical.ts';
 import { formatDuration } from '../names/duration.ts';
 import { limitName } from '../rule/describe-limit.ts';
 import type { Pattern } from '../rule/pattern.ts';
 import type { YamlPath } from '../source/source.ts';
 import type { LoadedGuard } from '../terms/term.ts';
-import { isSameZone, periodOf } from './calendar-period.ts';
+import type { LoadedPolicy } from './load.ts';
+import type { LoadedRule } from './load-rule.ts';
 
 /** An empty list matches everything. */
 export interface Requests {

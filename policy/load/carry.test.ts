@@ -1,8 +1,8 @@
 import { describe, expect, it } from 'vitest';
 import { diffPolicies } from '../diff/diff.ts';
 import { diffLines } from '../diff/format-diff.ts';
-import { readActivePolicy, readPolicyChange } from '../load/change.ts';
 import { type CarryPlan, planCarry } from './carry.ts';
+import { readActivePolicy, readPolicyChange } from './change.ts';
 import type { CountHistory } from './counts.ts';
 
 const NOW = Date.parse('2027-03-10T12:00:00Z');
@@ -71,6 +71,7 @@ describe('an edit that keeps a count', () => {
     ['another `window`', limited('r', LIFE), limited('r', { ...LIFE, window: 'fixed' })],
     ['a reformatted guard', guarded('r', ONCE), guarded('r', { unique: '( request . jwt.payout )' })],
     ['a renamed guard', guarded('r', ONCE), guarded('s', ONCE)],
+    ['a claim in brackets', guarded('r', ONCE), guarded('r', { unique: 'request.jwt["payout"]' })],
     [
       "a key's budget under a new rule for another workload",
       limited('r', LIFE),

@@ -1,9 +1,9 @@
 /** Finds which earlier counts each count of a new policy succeeds: those whose requests it takes over. */
 
-import type { LoadedPolicy } from '../load/load.ts';
 import { isIdOf } from '../tenant.ts';
+import { bySubject, countApart, searchAmong, shareUncovered } from './count-requests.ts';
 import { type Count, type CountHistory, countsOf, measuresSame, type PolicyCount } from './counts.ts';
-import { bySubject, countApart, searchAmong, shareUncovered } from './requests.ts';
+import type { LoadedPolicy } from './load.ts';
 
 /** A count of the active policy has `terms`, and one that an earlier change retired has `until`. */
 export type Predecessor = Count & { readonly terms?: string; readonly until?: number };
