@@ -27,6 +27,18 @@ const inputs = encodeInputs({
   peerAddress: '10.0.0.1',
 });
 
+const jwtInputs = (lifetime: bigint) =>
+  encodeInputs({
+    now: 1_700_000_000_000,
+    clockDoubtMs: 0,
+    bytes: 32,
+    content: 'typed',
+    version: 0,
+    evidence: ['x509-svid'],
+    peerAddress: '10.0.0.1',
+    typed: { type: 'jwt', facts: { lifetime } },
+  });
+
 function entryOf({ workload, key, operation, algorithm }: Seen, isAllowed: boolean, leaf: number): object {
   return {
     leaf,
@@ -36,7 +48,7 @@ function entryOf({ workload, key, operation, algorithm }: Seen, isAllowed: boole
     operation,
     ...(key === '' ? {} : { key }),
     ...(algorithm === '' ? {} : { algorithm }),
-    inputs,
+    inputs: operation === 'sign-jwt' ? jwtInputs(3600n) : inputs,
     decision: isAllowed ? 'allow' : 'deny',
     ...(isAllowed ? { rule: 'old', performed: 'yes' } : { reason: 'POLICY_DENIED', performed: 'no' }),
   };
@@ -102,17 +114,18 @@ describe('SuggestionBuilder', () => {
       key: fc.constantFrom('payments/jwt', 'payments/raw'),
       operation: fc.constantFrom('sign' as const, 'sign-jwt' as const, 'sign-dsse' as const, 'mac' as const),
       algorithm: fc.constantFrom('ES256', ''),
+      lifetime: fc.constantFrom(3600n, 3601n),
       became: fc.constantFrom('allowed', 'allowed', 'approved', 'denied'),
     });
     await fc.assert(
       fc.property(fc.array(signing, { maxLength: 40, size: 'max' }), (given) => {
-        const entries = given.map(({ became, ...one }, leaf) => {
+        const entries = given.map(({ became, lifetime, ...one }, leaf) => {
           const entry = entryOf(one, became === 'allowed' || became === 'approved', leaf);
           const isRaw = one.key === 'payments/raw' && one.operation === 'sign';
           return {
             ...entry,
             inputs: {
-              ...inputs,
+              ...(one.operation === 'sign-jwt' ? jwtInputs(lifetime) : inputs),
               ...(isRaw ? { raw: true } : {}),
               ...(became === 'approved' ? { approval: { id: 'a-1', votes: [1] } } : {}),
             },
@@ -262,4 +275,16 @@ test('names the profiles of issued certificates in a note, and suggests no rule 
   expect(yaml).toContain('`certificate: { profiles: [ID, mail, web] }`');
   expect({ rules, uncovered }).toEqual({ rules: 0, uncovered: 4 });
   expect(checkPolicy(Buffer.from(yaml)).issues).toEqual([]);
+});
+
+test('limits JWTs to an hour, and reports the longer ones that it saw', () => {
+  const seen = { workload: workloads[0], key: 'a/jwt', operation: 'sign-jwt', algorithm: 'ES256' } as const;
+  const entries = [60n, 3600n, 3601n, 86_400n].map((lifetime, leaf) => ({
+    ...entryOf(seen, true, leaf),
+    inputs: jwtInputs(lifetime),
+  }));
+  const { yaml, uncovered, notes } = suggestionFrom(entries);
+  expect(yaml).toContain('    jwt: { maxLifetime: 1h }\n');
+  expect(uncovered).toBe(2);
+  expect(notes).toEqual([expect.stringContaining('2 times whose lifetime is unknown or over 1h')]);
 });

@@ -8,6 +8,7 @@ import { delegatingSubject } from '../names/identity-facts.ts';
 import { isKeyName, isReservedKeyName } from '../names/key-name.ts';
 import { parsePoolKeyName } from '../names/pool-key-name.ts';
 import { OPERATION_ALGORITHMS, OPERATIONS, type Operation, TYPED_OPERATIONS } from '../operations.ts';
+import { GENERATED_JWT, GENERATED_JWT_SECONDS } from '../rule/generated-jwt.ts';
 import { spiffeIdOrUndefined } from '../rule/scope.ts';
 import { narrowestSshSection } from '../rule/ssh-rule.ts';
 import { RawKeys, readRecordedEntry } from './recorded-entry.ts';
@@ -149,10 +150,11 @@ export class SuggestionBuilder {
     const { done } = use;
     const { spiffeId, key, operation, algorithm } = query;
     if (operation === 'sign-certificate') addProfile(use, query.decisionInputs?.typed?.facts['profile']);
-    const kept = ssh === undefined ? { spiffeId, key, operation, algorithm } : query;
+    const hasContent = ssh !== undefined || operation === 'sign-jwt';
+    const kept = hasContent ? query : { spiffeId, key, operation, algorithm };
     const isRawKey = this.#rawKeys.has(key);
     const isTypedKey = this.#rawKeys.isTyped(key);
-    const name = `${operation} ${algorithm} ${isRawKey} ${isTypedKey} ${ssh}`;
+    const name = `${operation} ${algorithm} ${isRawKey} ${isTypedKey} ${ssh} ${isLongJwt(query)}`;
     const known = done.get(name);
     if (known !== undefined) known.requests++;
     else done.set(name, { query: kept, isRawKey, isTypedKey, requests: 1 });
@@ -205,18 +207,7 @@ export class SuggestionBuilder {
       this.#delegated +
       this.#payloads +
       denied.reduce((sum, { requests }) => sum + requests, 0);
-    const rawSignings = new Map<string, number>();
-    for (const { query, isTypedKey, requests } of denied) {
-      const { operation, key } = query;
-      if (operation !== 'sign') continue;
-      const isClosed = isTypedKey || uses.some((use) => use.key === key && isTyped(use));
-      if (isClosed) rawSignings.set(key, (rawSignings.get(key) ?? 0) + requests);
-    }
-    for (const [key, requests] of rawSignings) {
-      notes.add(
-        `${key} was used for typed signing and ${times(requests)} for raw signing: these rules allow only typed signing, unless the key was created with --raw-signing`,
-      );
-    }
+    noteRawSigning(denied, uses, notes);
     if (this.#skipped > 0)
       notes.add(`${this.#skipped} requests are not covered: there are too many workloads and keys`);
     const header = [
@@ -242,6 +233,52 @@ export class SuggestionBuilder {
 function addProfile({ profiles }: Use, profile: unknown): void {
   const isKnown = typeof profile === 'string' && /^[\w.-]{1,64}$/.test(profile);
   profiles.add(isKnown && profiles.size < MAX_NAMES ? profile : 'ID');
+}
+
+/** True for a JWT that a suggested rule denies, or whose lifetime the log lacks. */
+function isLongJwt({ operation, decisionInputs }: KeyUseQuery): boolean {
+  if (operation !== 'sign-jwt') return false;
+  const lifetime = decisionInputs?.typed?.facts['lifetime'];
+  return typeof lifetime !== 'bigint' || lifetime > GENERATED_JWT_SECONDS;
+}
+
+function noteLongJwts({ workload, key, done }: Use, notes: Notes): void {
+  const long = [...done.values()].filter(({ query }) => isLongJwt(query));
+  if (long.length === 0) return;
+  const count = long.reduce((sum, { requests }) => sum + requests, 0);
+  notes.add(
+    `${workload} got a JWT from ${key} ${times(count)} whose lifetime is unknown or over ${GENERATED_JWT.maxLifetime}, which is not covered: shorten it, or raise \`jwt.maxLifetime\``,
+  );
+}
+
+function noteUncovered(use: Use, notes: Notes): void {
+  if (use.approved > 0) {
+    notes.add(
+      `${use.workload} used ${use.key} ${times(use.approved)} with approval, which is not covered: add a rule with \`quorum\``,
+    );
+  }
+  if (use.profiles.size > 0) {
+    const profiles = [...use.profiles].sort(compare).join(', ');
+    notes.add(
+      `${use.workload} got certificates from ${use.key}, which are not covered: copy their \`certificateProfiles\`, and add a \`sign-certificate\` rule with \`certificate: { profiles: [${profiles}] }\``,
+    );
+  }
+  noteLongJwts(use, notes);
+}
+
+function noteRawSigning(denied: readonly AllowedRequest[], uses: readonly Use[], notes: Notes): void {
+  const rawSignings = new Map<string, number>();
+  for (const { query, isTypedKey, requests } of denied) {
+    const { operation, key } = query;
+    if (operation !== 'sign') continue;
+    const isClosed = isTypedKey || uses.some((use) => use.key === key && isTyped(use));
+    if (isClosed) rawSignings.set(key, (rawSignings.get(key) ?? 0) + requests);
+  }
+  for (const [key, requests] of rawSignings) {
+    notes.add(
+      `${key} was used for typed signing and ${times(requests)} for raw signing: these rules allow only typed signing, unless the key was created with --raw-signing`,
+    );
+  }
 }
 
 function isTyped({ allowed }: Use): boolean {
@@ -273,17 +310,7 @@ function mergedRules(uses: readonly Use[], notes: Notes): SuggestedRule[] {
   const byWorkload = new Map<string, { workload: string; body: Body; keys: string[]; requests: number }>();
   const sorted = uses.toSorted((a, b) => compare(a.workload, b.workload) || compare(a.key, b.key));
   for (const use of sorted) {
-    if (use.approved > 0) {
-      notes.add(
-        `${use.workload} used ${use.key} ${times(use.approved)} with approval, which is not covered: add a rule with \`quorum\``,
-      );
-    }
-    if (use.profiles.size > 0) {
-      const profiles = [...use.profiles].sort(compare).join(', ');
-      notes.add(
-        `${use.workload} got certificates from ${use.key}, which are not covered: copy their \`certificateProfiles\`, and add a \`sign-certificate\` rule with \`certificate: { profiles: [${profiles}] }\``,
-      );
-    }
+    noteUncovered(use, notes);
     for (const { requests, ...body } of bodiesOf(use, notes)) {
       const name = JSON.stringify([use.workload, body]);
       let entry = byWorkload.get(name);
@@ -412,11 +439,14 @@ function ruleId(
 function ruleYaml({ id, workloads, keys, operations, algorithms, ssh, requests }: SuggestedRule): string {
   // SPIFFE IDs and key names contain no characters that need escaping in YAML.
   const list = (names: readonly string[]): string => names.map((name) => `\n      - "${name}"`).join('');
+  const jwt = operations.includes('sign-jwt')
+    ? `    jwt: { maxLifetime: ${GENERATED_JWT.maxLifetime} }\n`
+    : '';
   return `  - id: ${id}
     description: Seen ${times(requests)}.
     workloads:${list(workloads)}
 ${keys.length === 0 ? '' : `    keys:${list(keys)}\n`}    operations: [${operations.join(', ')}]
-${algorithms === undefined ? '' : `    algorithms: [${algorithms.join(', ')}]\n`}${ssh === undefined ? '' : `    ssh: ${ssh}\n`}`;
+${algorithms === undefined ? '' : `    algorithms: [${algorithms.join(', ')}]\n`}${jwt}${ssh === undefined ? '' : `    ssh: ${ssh}\n`}`;
 }
 
 // Compares by code unit, so the order does not depend on the locale.
