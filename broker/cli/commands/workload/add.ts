@@ -3,14 +3,14 @@
 import { createHash } from 'node:crypto';
 import { isDeepStrictEqual } from 'node:util';
 import { type KeyPurpose, purposeOf } from '../../../../hsm-adapters/algorithms.ts';
-import { isTypedOnlyRule } from '../../../../policy/load/typed-only.ts';
 import { isKeyName, isReservedKeyName } from '../../../../policy/names/key-name.ts';
 import { OPERATIONS, type Operation, PURPOSE_OF } from '../../../../policy/operations.ts';
-import { matchesPattern, parseSpiffeIdPattern, patternsOverlap } from '../../../../policy/rule/pattern.ts';
+import { GENERATED_JWT } from '../../../../policy/rule/generated-jwt.ts';
+import { patternsOverlap } from '../../../../policy/rule/pattern.ts';
 import { formatYaml, setYamlValue } from '../../../../policy/source/edit.ts';
 import type { ControlClient } from '../../../client/control-client.ts';
 import { ENVELOPE_OPERATIONS } from '../../../client/envelope/operations.ts';
-import { commandName, lastmile, lastmileLine } from '../../../common/command-hint.ts';
+import { lastmile, lastmileLine } from '../../../common/command-hint.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import { requireDelivered, stepsText } from '../../broker-files/remaining-steps.ts';
 import type { Answer } from '../../runner/answer.ts';
@@ -22,6 +22,7 @@ import { createKeyIfAbsent } from '../keys/create-if-absent.ts';
 import { recordInOverlay } from '../policy/overlay-policy.ts';
 import { type Proposal, proposalText } from '../policy/policy-versions.ts';
 import { fileStep, findProfile, planWorkloadFiles, profileIdentity } from './client-files.ts';
+import { allowingRules, allowingText, refuseCoveredRequest } from './covering-rules.ts';
 import { type AddFlags, DRY_RUN_TEXT } from './flags.ts';
 import {
   type CallerTerms,
@@ -73,22 +74,25 @@ export async function addWorkload(
   const spiffeId = workloads[0]!;
   const kept = old?.operations ?? [];
   const added = [...new Set(flags.allow)].filter((one) => !kept.includes(one));
-  const place = networksToWrite(instance, name, old, flags.network);
-  const isEdited = added.length + Object.keys(place).length > 0;
+  const newTerms = { ...networksToWrite(instance, name, old, flags.network), ...jwtToWrite(added) };
+  const isEdited = added.length + Object.keys(newTerms).length > 0;
   if (isEdited) refuseSharedRule(old ?? { workloads }, name, spiffeId);
   const operations = [...kept, ...added];
   const rule = old
-    ? { ...old, operations, ...place }
-    : { id, workloads, keys: [pattern], operations, ...place, ...terms };
+    ? { ...old, operations, ...newTerms }
+    : { id, workloads, keys: [pattern], operations, ...newTerms, ...terms };
   const at = ['rules', old ? rules.indexOf(old) : rules.length];
   const additions = [
     ...added.map((one, i) => ({ path: ['operations', kept.length + i], value: one })),
-    ...Object.entries(place).map(([field, value]) => ({ path: [field], value })),
+    ...Object.entries(newTerms).map(([field, value]) => ({ path: [field], value })),
   ];
-  const change = await planPolicy(instance, (text) =>
+  const edit = (text: string): string =>
     old
       ? additions.reduce((edited, { path, value }) => setYamlValue(edited, [...at, ...path], value), text)
-      : setYamlValue(text, at, rule),
+      : setYamlValue(text, at, rule);
+  const request = { name, spiffeId, id, keys: pattern, operations: added };
+  const change = await planPolicy(instance, edit, [], (draft, isRefused) =>
+    refuseCoveredRequest(draft, isRefused, request),
   );
   // A generated rule pins every claim, even if workloads share an ID.
   const wider = change.loaded.rules.find(
@@ -109,7 +113,7 @@ export async function addWorkload(
       },
     );
   const newKey = isPool ? undefined : await planKey(client, flags, purpose, change, added);
-  refuseTypedOnlyKey(change, spiffeId, flags);
+  const coveredBy = allowingRules(change.loaded, { ...request, operations: [...new Set(flags.allow)] });
   const files = await planWorkloadFiles(context, instance, name, spiffeId, flags, jwt);
   const { profile, certificate } = files;
   const configChanges = jwt?.changes ?? [];
@@ -128,6 +132,7 @@ export async function addWorkload(
       : ['key', newKey ? `create ${key} (${purpose}, ${newKey.algorithms[0]})` : `keep ${key}`],
     ['configuration', configChanges[0] && [configHeading(instance), ...configChanges]],
     ['rule', [ruleStep, ...formatYaml([rule]).trimEnd().split('\n')]],
+    ['also covered', coveredBy.map(allowingText)],
     gainsField(change.gains),
   ]);
   await say(plan);
@@ -137,6 +142,7 @@ export async function addWorkload(
     key,
     isNewKey: newKey !== undefined,
     rule,
+    coveredBy,
     profile,
     certificate,
     audience: jwt?.audience,
@@ -260,22 +266,9 @@ function callerTerms(instance: Instance, name: string, given: CallerTerms | unde
   return { workloads, ...(evidence && { evidence }), ...(proof && { proof }), ...(when && { when }) };
 }
 
-/** Deleting the deny rule may also give other workloads raw signing, so that is left to the policy's author. */
-function refuseTypedOnlyKey({ loaded }: PolicyChange, spiffeId: string, { key, allow }: AddFlags): void {
-  if (!allow.includes('sign')) return;
-  const workload = parseSpiffeIdPattern(spiffeId);
-  const denial = loaded.rules
-    .filter(isTypedOnlyRule)
-    .filter(({ keys }) => keys.some((one) => matchesPattern(one, key.split('/'))))
-    .find(({ workloads }) => workloads.some((one) => patternsOverlap(one, workload)));
-  if (denial === undefined) return;
-  throw new CliError(
-    EXIT.failed,
-    `the rule ${denial.id} denies sign with ${key}, because raw signatures could forge its typed ones`,
-    {
-      advice: `use another key; or remove the key from that rule, see who else gains sign with ${commandName('policy diff')}, activate the policy and repeat this command`,
-    },
-  );
+/** A rule that gains `sign-jwt` gets a lifetime. One that has the operation already is its author's. */
+function jwtToWrite(added: readonly string[]): { jwt?: typeof GENERATED_JWT } {
+  return added.includes('sign-jwt') ? { jwt: GENERATED_JWT } : {};
 }
 
 /** Returns the key to create, or undefined if a suitable one exists. */

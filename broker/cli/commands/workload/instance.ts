@@ -77,6 +77,8 @@ export interface Instance extends Deployment {
   readonly mustPropose: boolean;
 }
 
+type Review = (draft: LoadedPolicy, isRefused: boolean) => void;
+
 interface Draft {
   readonly content: Buffer;
   readonly text: PolicyText;
@@ -188,16 +190,24 @@ async function writeDraft(instance: Instance, content: Buffer): Promise<undefine
  * Edits the platform's part of the active policy, validates the result and finds its gains.
  * Changes nothing until `apply`.
  * @param tenantFiles replace the files of the same tenants
+ * @param review may refuse the edited policy in the command's own words, before the loader's
  */
 export async function planPolicy(
   instance: Instance,
   edit: (text: string) => string,
   tenantFiles: readonly TenantFile[] = [],
+  review?: Review,
 ): Promise<PolicyChange> {
   const { client, config, activePolicy: policy } = instance;
   const { policy: file, administrators, trustDomain } = config;
   const before = readActivePolicy(policy, { file, administrators, trustDomain });
-  const { content, text } = draftPolicy(config, before, withTenantFiles(instance.policy, tenantFiles), edit);
+  const { content, text } = draftPolicy(
+    config,
+    before,
+    withTenantFiles(instance.policy, tenantFiles),
+    edit,
+    review,
+  );
   if (content.equals(policy)) {
     const apply = await planActivation(instance, policy);
     return { content: policy, loaded: text.loaded, diff: undefined, gains: NO_GAINS, apply };
@@ -219,12 +229,17 @@ function draftPolicy(
   active: ActivePolicy,
   policy: Buffer,
   edit: (text: string) => string,
+  review: Review | undefined,
 ): Draft {
   const { policy: file, administrators, trustDomain } = config;
   const { platform, files } = splitPolicy(policy);
   const edited = Buffer.from(edit(decodeForEditing(platform, file)));
   const content = edited.equals(platform) ? policy : Buffer.from(joinPolicy({ platform: edited, files }));
-  const text = readPolicyChange(content, active, { file, administrators, trustDomain });
+  const options = { file, administrators, trustDomain };
+  const text = readPolicyChange(content, active, options);
+  const isRefused = text.loaded.issues.length > 0;
+  // A refused policy has no rules, unless it is read like an active one.
+  review?.((isRefused ? readActivePolicy(content, options) : text).loaded, isRefused);
   requireValid(text.loaded);
   return { content, text };
 }
