@@ -8,6 +8,7 @@ import { TYPED_OPERATIONS } from '../../policy/operations.ts';
 import { describeWriteFailure, isDiskFull } from '../common/errors/disk-full.ts';
 import { Failure } from '../common/errors/failure.ts';
 import type { Log } from '../common/telemetry/log.ts';
+import { causeOf } from '../proto/causes.ts';
 import type { Cluster } from '../state/cluster/cluster.ts';
 import { TYPED_KEYS } from '../state/records/namespaces.ts';
 import { RecordStore } from '../state/records/record-store.ts';
@@ -130,7 +131,10 @@ function isInOutbox(error: unknown): error is Failure {
 const FIRST_USE = "a key's first typed signature must be recorded, so that the key never signs raw bytes";
 
 function unreplicated(cause: Failure): Failure {
-  return new Failure('STATE_UNAVAILABLE', `${FIRST_USE}, but ${cause.message}`, { cause });
+  return new Failure('STATE_UNAVAILABLE', `${FIRST_USE}, but ${cause.message}`, {
+    because: causeOf(cause),
+    cause,
+  });
 }
 
 function unwritable(cause: unknown): Failure {

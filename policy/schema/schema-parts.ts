@@ -9,7 +9,7 @@ export const id: z.ZodString = z
   .describe('The name that appears in decisions and audit entries. Must be unique among rules and roles.');
 
 /** The most patterns in one list of workloads or keys. */
-export const MAX_PATTERNS = 256;
+const MAX_PATTERNS = 256;
 
 export const workloadPatterns: z.ZodArray<z.ZodString> = z
   .array(z.string().min(1).max(2048))

@@ -14,7 +14,7 @@ import { isIdOf } from '../../../../policy/tenant.ts';
 import { lastmile } from '../../../common/command-hint.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 
-export interface AccessRequest {
+interface AccessRequest {
   readonly name: string;
   readonly spiffeId: string;
   /** The id of the rule that the command writes. */
@@ -30,7 +30,7 @@ interface Cover {
   readonly operations: readonly string[];
 }
 
-export interface AllowingRule {
+interface AllowingRule {
   readonly rule: string;
   readonly operations: readonly string[];
   /** True if it may allow only some of those requests. */
