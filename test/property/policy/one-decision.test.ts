@@ -1,7 +1,7 @@
 // @module-tag heavy
 
 import * as fc from 'fast-check';
-import { afterAll, beforeAll, expect, test } from 'vitest';
+import { afterAll, beforeAll, expect, test, vi } from 'vitest';
 import type { Approvals } from '../../../broker/approvals/request/approval-requirement.ts';
 import { Failure } from '../../../broker/common/errors/failure.ts';
 import { MemoryLimits } from '../../../broker/keyuse/enforcement/rate-limits/memory-limits.ts';
@@ -125,6 +125,8 @@ const request: fc.Arbitrary<Request> = fc.oneof(
 
 let fixture: KeyUseFixture;
 let entries: unknown[] = [];
+/** Successive policies share their keys, so each starts without the typed signatures of the earlier ones. */
+const typedKeys = new Set<string>();
 
 beforeAll(async () => {
   fixture = new KeyUseFixture(['one'], (store) => {
@@ -147,6 +149,8 @@ beforeAll(async () => {
       rawSigning: key === 'app/raw',
     });
   }
+  vi.spyOn(fixture.typedKeys, 'mark').mockImplementation((key) => void typedKeys.add(key));
+  vi.spyOn(fixture.typedKeys, 'has').mockImplementation((key) => typedKeys.has(key));
   const old = fixture.catalog.find('app/old', 1)!;
   const objects = old.objects.map((object) => ({ ...object, ckaId: 'ab'.repeat(16) }));
   await fixture.catalog.add({ ...old, objects, version: 2, id: 'app/old#2', state: 'suspended' });
@@ -280,6 +284,7 @@ test("`policy explain`, `policy simulate` and `policy test` reach the broker's d
         const named = rules.map((one, i) => ({ id: `r${run}-${i}`, ...one }));
         run++;
         // As a stored policy, because the broker must also evaluate rules that the loader would now refuse.
+        typedKeys.clear();
         fixture.policy = compilePolicy(file({ approvers: PEOPLE, groups: GROUPS, rules: named }), {
           hash: `sha256:${run}`,
           isInForce: true,
