@@ -288,7 +288,12 @@ export interface RotationPolicy {
   readonly afterUses?: number | undefined;
   /** When automatic rotation may run. Undefined means at any time. */
   readonly windows?:
-    | { readonly text: string; isOpen(now: number, uncertaintyMs: number): boolean }
+    | {
+        readonly text: string;
+        isOpen(now: number, uncertaintyMs: number): boolean;
+        /** False once the dates have run out. */
+        opensAgain(from: number): boolean;
+      }
     | undefined;
   readonly overlapMs: number | undefined;
   readonly keepMs: number | undefined;

@@ -24,6 +24,8 @@ export interface Approver {
   readonly keys: readonly ApproverKey[];
   /** The ID with which the approver calls Approvals. `alsoRequestsAs` matches the same person's other identities. */
   readonly spiffeId: string | undefined;
+  /** Set for `spiffeId: none`. */
+  readonly hasNoSpiffeId?: true;
   readonly alsoRequestsAs: readonly string[];
   readonly alsoActsAs?: readonly ActorLink[];
 }

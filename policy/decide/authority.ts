@@ -122,7 +122,7 @@ function matchesAny(patterns: readonly Pattern[], segments: readonly string[]): 
 }
 
 function ruleJson(rule: LoadedRule): object {
-  const { exceptOperations: _declared, ...decisive } = rule;
+  const { exceptOperations: _declared, bindsNothing: _meant, ...decisive } = rule;
   const { id, effect, workloads, keys, operations, deniesAll, algorithms, dynamic, ...others } = decisive;
   // `dormant-after` acts through a freeze, and freezes are checked each time an approval is used.
   const { index: _index, otherRegions, dormantAfterMs: _frozen, freshnessMs, ...more } = others;

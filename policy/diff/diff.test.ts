@@ -1,4 +1,5 @@
 import { describe, expect, test } from 'vitest';
+import { guardingOnly } from '../../test/fakes/policy/lifecycle-methods.ts';
 import { diffPolicies } from './diff.ts';
 import { diffLines } from './format-diff.ts';
 
@@ -157,8 +158,8 @@ describe('diffLines', () => {
     });
     const people = {
       approvers: [
-        { id: 'anna', keys: [key(0)] },
-        { id: 'ben', keys: [key(1)] },
+        { id: 'anna', spiffeId: 'none', keys: [key(0)] },
+        { id: 'ben', spiffeId: 'none', keys: [key(1)] },
       ],
       groups: { treasury: ['anna', 'ben'], others: ['ben'] },
     };
@@ -201,7 +202,7 @@ describe('diffLines', () => {
     });
 
     test('says that the methods of a removed lifecycle rule run without approval', () => {
-      const lifecycle = [{ id: 'new-keys', methods: ['Admin.CreateKey'], quorum: settles.quorum }];
+      const lifecycle = [{ id: 'new-keys', ...guardingOnly('Admin.CreateKey'), quorum: settles.quorum }];
       expect(lines(file([], { ...people, lifecycle }), file([], people))[0]).toContain('without approval');
     });
 

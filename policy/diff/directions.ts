@@ -6,6 +6,7 @@
 import { isForServers, limitsSingleLabels, UNSUITED_KEY_TYPES } from '../rule/certificate-purposes.ts';
 import type { Window } from '../rule/windows.ts';
 import { DEFAULT_DURATIONS } from '../schema/defaults.ts';
+import { NONE } from '../schema/quorum-schema.ts';
 import type { WrittenPolicy } from '../schema/schema.ts';
 import { ROLE_METHODS, roleMethodMatches } from '../schema/vocabulary.ts';
 import {
@@ -72,7 +73,7 @@ export const APPROVER: Direction<Approver> = removedOr(
     id: unchanged,
     keys: fewer,
     // It forbids self-approval, but also lets the identity read approval requests.
-    spiffeId: unchanged,
+    spiffeId: withDefault<string>(NONE, unchanged),
     alsoRequestsAs: reversed(fewerWorkloads),
     alsoActsAs: more,
     description: irrelevant,
@@ -234,6 +235,7 @@ export const LIFECYCLE: Direction<Section<'lifecycle'>[number]> = addedOr(
   fields({
     id: unchanged,
     methods: more,
+    'except-methods': irrelevant,
     keys: removedOr(reversed(fewerKeys)),
     quorum: NAMED_QUORUM,
     description: irrelevant,

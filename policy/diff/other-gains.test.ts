@@ -1,6 +1,7 @@
 // @module-tag heavy
 
 import { expect, it } from 'vitest';
+import { guardingOnly } from '../../test/fakes/policy/lifecycle-methods.ts';
 import { ruleOf, withTenants } from '../../test/fakes/policy/tenant-policy.ts';
 import { readPolicyText } from '../load/policy-text.ts';
 import { newlyCombinedRules } from './combined-rules.ts';
@@ -13,6 +14,7 @@ import { isWithinOneTenant } from './tenant-diff.ts';
 const X = ['11qYAYKxCrfVS_7TyWQHOg7hcvPapiMlrwIaaPcHURo', '8cX41WaGXcaVRbp4OU-ue2sWEOvCxRPfvsVB1ZDwVlg'];
 const [ann, bob] = ['ann', 'bob'].map((id, i) => ({
   id,
+  spiffeId: 'none',
   keys: [{ method: 'jws', publicKey: JSON.stringify({ kty: 'OKP', crv: 'Ed25519', x: X[i] }) }],
 }));
 const ids = (path) => [`spiffe://example.org/${path}`];
@@ -91,7 +93,7 @@ it('renaming a key entry or writing out a default grants nothing', () => {
 
 const governed = { governance: votes() };
 const lifecycle = (more = {}) => ({
-  lifecycle: [{ id: 'l', methods: ['Admin.CreateKey'], quorum: votes(), ...more }],
+  lifecycle: [{ id: 'l', ...guardingOnly('Admin.CreateKey'), quorum: votes(), ...more }],
 });
 const role = (scope, path = 'people/a') => ({
   roles: [{ id: 'r', members: ids(path), allow: { methods: ['Audit.Query'], scope } }],
@@ -108,7 +110,7 @@ it.each([
   ['approver ann', { ...governed, approvers: [{ ...ann, alsoRequestsAs: ids('ann') }, bob] }, governed],
   ['lifecycle l', lifecycle(), {}],
   ['lifecycle l', lifecycle(), lifecycle({ keys: ['k/*'] })],
-  ['lifecycle l', lifecycle({ methods: ['Admin.CreateKey', 'Admin.ActivateKeyVersion'] }), lifecycle()],
+  ['lifecycle l', lifecycle({ ...guardingOnly('Admin.CreateKey', 'Admin.ActivateKeyVersion') }), lifecycle()],
   ['lifecycle l', lifecycle(), lifecycle({ quorum: votes({ within: '1d' }) })],
   ['role r', role({ keys: ['k/one'] }), role({ keys: ['k/*'] })],
   ['role r', role({ keys: ['k/one'] }), role(undefined)],

@@ -27,7 +27,7 @@ const asks = { operations: ['sign'], quorum: { approvals: 1, of: 'all', within: 
 function gain(before: object, after: object): string | undefined {
   const [old, next] = [before, after].map((parts) => {
     const document = { version: 1, ...PEOPLE, ...(Array.isArray(parts) ? { rules: parts } : parts) };
-    const text = readPolicyText(new TextEncoder().encode(JSON.stringify(document)));
+    const text = readPolicyText(new TextEncoder().encode(JSON.stringify(document)), { isInForce: true });
     expect(text.loaded.issues).toEqual([]);
     return text;
   });

@@ -1,5 +1,6 @@
 import { expect, it } from 'vitest';
 import { createTestPki } from '../../test/fakes/pki.ts';
+import { guardingOnly } from '../../test/fakes/policy/lifecycle-methods.ts';
 import { diffPolicies } from './diff.ts';
 import { diffLines } from './format-diff.ts';
 
@@ -125,8 +126,8 @@ it.each([
   'flags a new approval rule for %s on %s as possibly widening access only if it lowers the approvals set by a CreateKey rule',
   (method, key, gains) => {
     const of = (approvals) => ({ approvals, of: 'g', within: '1h' });
-    const old = { id: 'old', methods: ['Admin.CreateKey'], keys: ['k/*'], quorum: of(2) };
-    const added = { id: 'new', methods: [method], keys: [key], quorum: of(1) };
+    const old = { id: 'old', ...guardingOnly('Admin.CreateKey'), keys: ['k/*'], quorum: of(2) };
+    const added = { id: 'new', ...guardingOnly(method), keys: [key], quorum: of(1) };
     expect(diff({ lifecycle: [old] }, { lifecycle: [old, added] }).otherGains).toEqual(gains);
   },
 );

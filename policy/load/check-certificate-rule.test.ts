@@ -25,7 +25,7 @@ test.each([
   expect(load(terms, profiles).issues).toMatchObject([{ message: expect.stringContaining(edit) }]);
   expect(load(terms, profiles, true)).toMatchObject({
     issues: [],
-    tolerated: [{ message: expect.stringContaining(edit) }],
+    tolerated: [{ issue: { message: expect.stringContaining(edit) } }],
     rules: [{ id: 'web' }],
   });
 });

@@ -21,8 +21,9 @@ export function checkCertificateRule(rule: RuleDocument, path: YamlPath, context
 function editFor({ when = '' }: RuleDocument, defined: ReadonlySet<string>): string {
   const add = (ids: Iterable<string>): string =>
     `add \`certificate: { profiles: [${[...ids].join(', ')}] }\``;
-  if (defined.size === 0)
+  if (defined.size === 0) {
     return `define a profile in \`certificateProfiles\`, and ${add(['ID'])} to the rule`;
+  }
   if (defined.size === 1) return add(defined);
   const pinned = new Set(Array.from(when.matchAll(PINNED_PROFILE), ([, id = '']) => id)).intersection(
     defined,

@@ -9,6 +9,8 @@ import {
   refusals,
   warnings,
 } from '../../test/fakes/approvals/quorum-policy.ts';
+import { authorityOf } from '../decide/authority.ts';
+import { diffPolicyTexts } from '../diff/diff.ts';
 import { possibleGain } from '../diff/restrictive-change.ts';
 import type { EvidenceSource } from '../names/identity-facts.ts';
 import { readPolicyText } from './policy-text.ts';
@@ -39,10 +41,12 @@ const linked = (anna: object, ben = { ...LINK, value: '13' }) =>
     },
   );
 
-it('warns if a multi-use approval for a CI identity is not bound to a pipeline run or commit', () => {
-  expect(warnings(policyOf(GRANT, under('github/65/74'))).join()).toContain('bind: [run_id, sha]');
-  expect(warnings(policyOf({ ...GRANT, bind: ['repository'] }, under('github/65/74')))).toHaveLength(1);
-  expect(warnings(policyOf(GRANT, under('jobs/7')), { evidenceSources }).join()).toContain(
+it('refuses a standing grant for a CI identity that is not bound to a pipeline run or commit', () => {
+  expect(refusals(policyOf(GRANT, under('github/65/74')))).toContain('bind: [run_id, sha]');
+  expect(refusals(policyOf({ ...GRANT, bind: ['repository'] }, under('github/65/74')))).toContain(
+    '`bind: none`',
+  );
+  expect(refusals(policyOf(GRANT, under('jobs/7')), { evidenceSources })).toContain(
     'bind: [pipeline_id, sha]',
   );
   expect(warnings(policyOf({ ...GRANT, bind: ['run_id'] }, under('github/65/74')))).toEqual([]);
@@ -72,10 +76,10 @@ it("treats removing `quorum.bind` or an approver's `alsoActsAs` as a permissive 
   expect(possibleGain(readPolicyText(linked(LINK)), without)).toContain('`approvers`');
 });
 
-it("warns if an approver's own CI run could use a quorum rule without presenting the CI token that identifies the approver", () => {
+it("refuses a policy in which an approver's own CI run could use a quorum rule without presenting the CI token that identifies the approver", () => {
   const approvers = [person('anna', ANNA, { alsoActsAs: [LINK] }), ...PEOPLE.slice(1)];
   const of = (quorum: object, rule = {}) =>
-    warnings(policyOf({ ...QUORUM, ...quorum }, rule, { approvers }), { evidenceSources }).join();
+    refusals(policyOf({ ...QUORUM, ...quorum }, rule, { approvers }), { evidenceSources });
   expect(of({}, under('jobs/7'))).toContain('issuer: [ci]');
   expect(of({ bind: ['sha'] })).toContain('issuer: [ci]');
   expect(of({}, { ...under('jobs/7'), evidence: { issuer: ['ci'] } })).toBe('');
@@ -87,4 +91,18 @@ it('rejects two approvers whose linked accounts differ only in case', () => {
   expect(refusals(linked({ ...LINK, value: 'anna' }, { ...LINK, value: 'Anna' }))).toContain(
     'the same person twice',
   );
+});
+
+it('accepts `bind: none`, which voids no approval and gains nothing', () => {
+  const grant = (bind?: unknown) => policyOf({ ...GRANT, bind }, under('github/65/74'));
+  expect(warnings(grant('none'))).toEqual([]);
+  const before = readPolicyText(grant(), { isInForce: true });
+  const after = readPolicyText(grant('none'));
+  const authority = ({ loaded }: typeof after) =>
+    authorityOf(loaded, 'settles', 'spiffe://example.org/github/65/74', 'treasury/settlement');
+  expect(authority(after)).toBe(authority(before));
+  const gains = (old: typeof after) =>
+    diffPolicyTexts(old, after).diff?.access.filter(({ change }) => change === 'gains');
+  expect(gains(before)).toEqual([]);
+  expect(gains(readPolicyText(grant(['sha'])))).toMatchObject([{ widenedBy: ['quorum.bind'] }]);
 });

@@ -1,4 +1,4 @@
-/** Checks `bind` and `alsoActsAs` against the recorded claims, and warns of grants that any CI run can use. */
+/** Checks `bind` and `alsoActsAs` against the recorded claims, and refuses approvals that the wrong CI run can get or use. */
 
 import { isHardware } from '../../broker/proto/hardware-kinds.ts';
 import type { EvidenceSource } from '../names/identity-facts.ts';
@@ -13,6 +13,15 @@ import type { LoadedRule } from './load-rule.ts';
 /** The claim that identifies a run, by the usual name of its issuer. */
 const RUN_CLAIMS = { github: 'run_id', gitlab: 'pipeline_id' };
 const PER_ATTEMPT = ['run_attempt', 'job_id'];
+/** The usual claims of a CI system's token, for when the configuration is unknown. */
+const RUN_DESCRIBING: ReadonlySet<string> = new Set([
+  ...Object.values(RUN_CLAIMS),
+  ...PER_ATTEMPT,
+  'sha',
+  'ref',
+  'repository',
+  'project_path',
+]);
 const RECORD_HINT = "correct the name, or add it to the issuer's `record` in lastmile.yaml";
 
 /** @param configured undefined if the broker's configuration is unknown */
@@ -49,22 +58,40 @@ export function checkRunClaims(
     const linked = approvers
       .filter(({ id }) => of.some((group) => groups.get(group)?.includes(id)))
       .flatMap(({ alsoActsAs = [] }) => alsoActsAs.map(({ issuer }) => issuer));
-    const needsToken =
-      rule.dynamic.identity?.evidence?.issuers?.every((issuer) => linked.includes(issuer)) ||
-      linked.some((issuer) => bind.some((name) => name.startsWith(`${issuer}:`)));
-    const isForRuns = run !== undefined || bind.length > 0;
-    const mayLackLinkedToken = linked.length > 0 && !needsToken;
-    if (mayLackLinkedToken && isForRuns)
-      report.warn(
-        at,
-        `\`alsoActsAs\` cannot recognise an approver's run without a token from the linked issuer: set \`evidence: { issuer: [${[...new Set(linked)].join(', ')}] }\``,
-      );
-    if (covers === 'rule' && run !== undefined && ![run, 'sha', 'job_id'].some(binds))
-      report.warn(
+    if (run !== undefined || bind.some((name) => mayBeOfToken(name, sources))) {
+      checkLinkedToken(rule, linked, report);
+    }
+    if (covers === 'rule' && run !== undefined && !rule.bindsNothing && ![run, 'sha', 'job_id'].some(binds)) {
+      report.refuseIfNew(
+        ['unbound-grant', rule.id],
         [...at, 'covers'],
-        `another CI run, of any commit, can use a standing grant of \`${rule.id}\`: set \`bind: [${run}, sha]\``,
+        `another CI run, of any commit, can use a standing grant of \`${rule.id}\`: set \`bind: [${run}, sha]\`, or \`bind: none\` if you mean that`,
       );
+    }
   }
+}
+
+/** False for a claim that only hardware sources record, which identifies no run. */
+function mayBeOfToken(name: string, sources: readonly EvidenceSource[] | undefined): boolean {
+  const records = ({ kind, issuer, claims }: EvidenceSource): boolean =>
+    kind === 'oidc' && claims.some((claim) => name === claim || name === `${issuer}:${claim}`);
+  return sources?.some(records) ?? RUN_DESCRIBING.has(name.split(':').at(-1) ?? '');
+}
+
+/** @param linked the issuers in the `alsoActsAs` of the quorum's approvers */
+function checkLinkedToken(
+  { id, index, dynamic }: LoadedRule,
+  linked: readonly string[],
+  report: Report,
+): void {
+  if (linked.length === 0) return;
+  if (dynamic?.identity?.evidence?.issuers?.every((issuer) => linked.includes(issuer))) return;
+  if (linked.some((issuer) => dynamic?.quorum?.bind?.some((name) => name.startsWith(`${issuer}:`)))) return;
+  report.refuseIfNew(
+    ['unlinked-run', id],
+    ['rules', index, 'quorum'],
+    `approvers can approve their own runs under \`${id}\`, because it needs no token from an issuer in their \`alsoActsAs\`: set \`evidence: { issuer: [${[...new Set(linked)].join(', ')}] }\`; if its jobs have another issuer, link the approvers there and name that one`,
+  );
 }
 
 function checkLinks(

@@ -1,11 +1,11 @@
 import { expect, it } from 'vitest';
-import { policyOf, QUORUM, warnings } from '../../test/fakes/approvals/quorum-policy.ts';
+import { policyOf, QUORUM, refusals } from '../../test/fakes/approvals/quorum-policy.ts';
 
 const BUILD = { issuer: 'build', subject: 'request.digest' };
 const SCAN = { issuer: 'scan', subject: 'request.digest' };
 const LINK = 'claims.build.commit == claims.github.sha';
-const warned = (when, statements = [BUILD], bind = ['github:sha']) =>
-  warnings(policyOf({ ...QUORUM, bind }, { when, statements })).join();
+const refused = (when, statements = [BUILD], bind = ['github:sha']) =>
+  refusals(policyOf({ ...QUORUM, bind }, { when, statements }));
 
 it.each([
   undefined,
@@ -15,8 +15,8 @@ it.each([
   'claims.build.commit == claims.build.sha',
   `${LINK} || claims.github.ref == "main"`,
   `!(${LINK})`,
-])('warns of a rule that binds a commit and requires provenance, with the condition %s', (when) => {
-  expect(warned(when)).toContain(`add \`${LINK}\``);
+])('refuses a rule that binds a commit and requires provenance, with the condition %s', (when) => {
+  expect(refused(when)).toContain(`add \`${LINK}\``);
 });
 
 it.each([
@@ -25,11 +25,11 @@ it.each([
   'claims["github"]["sha"] == claims.build.source_sha',
   'claims.build.uri.endsWith("@" + claims.github.sha)',
 ])('accepts %s as the link between provenance and the run', (when) => {
-  expect(warned(when)).toBe('');
+  expect(refused(when)).toBe('');
 });
 
 it("needs no link without a bound commit, for the caller's image, or for a scan of a linked artefact", () => {
-  expect(warned(undefined, [BUILD], ['run_id'])).toBe('');
-  expect(warned(undefined, [{ ...SCAN, subject: '"sha256:" + workload.path[0]' }])).toBe('');
-  expect(warned(LINK, [BUILD, SCAN])).toBe('');
+  expect(refused(undefined, [BUILD], ['run_id'])).toBe('');
+  expect(refused(undefined, [{ ...SCAN, subject: '"sha256:" + workload.path[0]' }])).toBe('');
+  expect(refused(LINK, [BUILD, SCAN])).toBe('');
 });

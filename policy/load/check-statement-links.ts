@@ -1,4 +1,4 @@
-/** Warns of a rule whose approvers sign one commit, while its statements may describe another. */
+/** Refuses a rule whose approvers sign one commit, while its statements may describe another. */
 
 import { COMMIT_CLAIM, linkedIssuers } from '../condition/commit-link.ts';
 import type { Report } from '../source/report.ts';
@@ -17,7 +17,8 @@ export function checkStatementLinks({ id, index, dynamic }: LoadedRule, report: 
     if (!/\brequest\b/.test(subject)) continue;
     // Linked provenance ties the artefact to the commit, and with it a scan of that artefact.
     if (statements.some((one) => one.subject === subject && linked.includes(one.issuer))) continue;
-    report.warn(
+    report.refuseIfNew(
+      ['unlinked-statement', id, issuer],
       ['rules', index, 'statements'],
       `\`${id}\` binds approvals to a commit, but accepts a statement from ${issuer} about any commit: add \`${claimsText(issuer)}.commit == ${claimsText(run ?? 'ISSUER')}.sha\` to \`when\`, and \`commit\` to the source's \`record\` (with Sigstore, compare \`source_sha\`)`,
     );

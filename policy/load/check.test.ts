@@ -56,7 +56,7 @@ describe('warnings about ineffective rules', () => {
   it('warns about a rule shadowed by an unconditional allow rule', () => {
     const wide =
       '{id: wide, workloads: ["spiffe://example.org/**"], keys: ["**"], operations: [sign, verify]}';
-    expect(warnings(rules(wide, `{id: a, ${OK}, when: 'true'}`))).toEqual([
+    expect(warnings(rules(wide, `{id: a, ${OK}}`))).toEqual([
       expect.stringContaining(
         'the rule `a` has no effect: the rule `wide` allows the same requests unconditionally',
       ),

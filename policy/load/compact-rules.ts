@@ -12,7 +12,8 @@ export class RuleCompactor {
 
   compact(rule: LoadedRule): LoadedRule {
     const { index, id, effect, workloads, keys, operations, exceptOperations, algorithms, ...more } = rule;
-    const { dormantAfterMs, freshnessMs, otherRegions, dynamic, deniesAll, alternatives, ...rest } = more;
+    const { dormantAfterMs, freshnessMs, otherRegions, dynamic, ...declared } = more;
+    const { deniesAll, alternatives, bindsNothing, ...rest } = declared;
     rest satisfies Record<string, never>;
     return {
       index,
@@ -27,6 +28,7 @@ export class RuleCompactor {
       freshnessMs,
       dynamic: dynamic && this.#dynamic(dynamic),
       ...(exceptOperations && { exceptOperations }),
+      ...(bindsNothing && { bindsNothing }),
       ...(deniesAll && { deniesAll }),
       ...(alternatives && { alternatives }),
     };

@@ -1,8 +1,9 @@
-/** Defines how methods inherit `lifecycle` rules, and warns about methods that remain unguarded. */
+/** Defines how methods inherit `lifecycle` rules, and refuses a rule that forgets some. */
 
 import { patternCovers, patternsOverlap } from '../rule/pattern.ts';
 import { LIFECYCLE_METHODS } from '../schema/quorum-schema.ts';
 import type { Report } from '../source/report.ts';
+import type { TenantOf } from './check-alternatives.ts';
 import type { LoadedLifecycleRule } from './load-quorum.ts';
 
 /** A method that no rule names inherits these, transitively. All that create key material lead to `Admin.CreateKey`. */
@@ -29,24 +30,47 @@ export function namesHeirOf({ methods, keys }: LoadedLifecycleRule, parent: Load
   );
 }
 
-/** Warns, for each rule that guards new key material, about the methods that need no approval on some of its keys. */
-export function warnOfUnguardedMethods(rules: readonly LoadedLifecycleRule[], report: Report): void {
-  for (const [i, { id, methods, keys }] of rules.entries()) {
+/**
+ * Refuses a rule that guards new key material, but leaves other methods open on its keys without saying so.
+ * Each file is judged by itself, so that no change of the platform's can invalidate a tenant's.
+ */
+export function checkUnguardedMethods(
+  rules: readonly LoadedLifecycleRule[],
+  tenantOf: TenantOf,
+  report: Report,
+): void {
+  const files = Map.groupBy(rules, ({ id }) => tenantOf(id));
+  for (const [i, rule] of rules.entries()) {
+    const { id, methods, exceptMethods = [] } = rule;
+    for (const method of exceptMethods.filter((one) => guards(rule, one))) {
+      report.refuseIfNew(
+        ['excepted-but-guarded', id, method],
+        ['lifecycle', i, 'except-methods'],
+        `${method} needs approval, because \`methods\` names it or a method that it inherits from: remove it from \`except-methods\``,
+      );
+    }
     if (!methods.some((method) => CREATING.includes(method))) continue;
-    const unguarded = LIFECYCLE_METHODS.filter((method) => {
-      const guarding = rules.filter((rule) => guards(rule, method));
-      if (guarding.some((rule) => rule.keys === undefined)) return false;
-      if (keys === undefined) return true;
-      // A rule for named keys is not expected to guard the log's key.
-      if (method === 'Admin.RotateLogKey') return false;
-      return !keys.every((key) =>
-        guarding.some((rule) => rule.keys?.some((wide) => patternCovers(wide, key))),
-      );
-    });
-    if (unguarded.length > 0)
-      report.warn(
-        ['lifecycle', i, 'methods'],
-        `the lifecycle rule \`${id}\` leaves ${unguarded.join(', ')} unguarded: one operator can call them on its keys without approval; add them to \`methods\``,
-      );
+    const unguarded = LIFECYCLE_METHODS.filter(
+      (method) => !exceptMethods.includes(method) && isUnguarded(method, rule, files.get(tenantOf(id)) ?? []),
+    );
+    if (unguarded.length === 0) continue;
+    report.refuseIfNew(
+      ['unguarded-methods', id],
+      ['lifecycle', i, 'methods'],
+      `the lifecycle rule \`${id}\` leaves ${unguarded.join(', ')} unguarded: add them to \`methods\`, or to \`except-methods\` if they need no approval by this rule`,
+    );
   }
+}
+
+function isUnguarded(
+  method: string,
+  { keys }: LoadedLifecycleRule,
+  rules: readonly LoadedLifecycleRule[],
+): boolean {
+  const guarding = rules.filter((rule) => guards(rule, method));
+  if (guarding.some((rule) => rule.keys === undefined)) return false;
+  if (keys === undefined) return true;
+  // A rule for named keys is not expected to guard the log's key.
+  if (method === 'Admin.RotateLogKey') return false;
+  return !keys.every((key) => guarding.some((rule) => rule.keys?.some((wide) => patternCovers(wide, key))));
 }

@@ -3,7 +3,7 @@
 import type { Report } from '../source/report.ts';
 import type { LoadedRule } from './load-rule.ts';
 
-/** Maps each name to the sorted ids of its rules, and warns of a name that has none. */
+/** Maps each name to the sorted ids of its rules, and refuses a name that has none. */
 export function loadLimitUsers(
   names: readonly string[],
   rules: readonly LoadedRule[],
@@ -18,7 +18,11 @@ export function loadLimitUsers(
   for (const [name, ids] of users) {
     ids.sort();
     if (ids.length > 0) continue;
-    report.warn(['limits', name], `the limit \`${name}\` has no effect: no rule lists it in \`limits\``);
+    report.refuseIfNew(
+      ['unused-limit', name],
+      ['limits', name],
+      `the limit \`${name}\` limits nothing: add \`limits: [${name}]\` to the rules that it is for, or delete it`,
+    );
   }
   return users;
 }

@@ -3,19 +3,21 @@
 import type { Limit } from '../decision.ts';
 import { formatDuration } from '../names/duration.ts';
 import type { EvidenceSource } from '../names/identity-facts.ts';
-import { OPERATION_ALGORITHMS, type Operation, TYPED_OPERATIONS } from '../operations.ts';
+import { type Operation, TYPED_OPERATIONS } from '../operations.ts';
 import { matchesPattern, type Pattern, patternCovers, patternsOverlap } from '../rule/pattern.ts';
-import { dayOfInstant, opensWithin } from '../rule/windows.ts';
 import type { Report } from '../source/report.ts';
 import { quoteSource } from '../source/source-issue.ts';
+import type { TenantOf } from './check-alternatives.ts';
+import { unmatchedOperations } from './check-missed-requests.ts';
 import type { LoadedRule } from './load-rule.ts';
 import { MAX_COVER_CHECKS, type RuleSearch, ruleSearch, warnOfIncomplete } from './rule-search.ts';
+import { isOrdinary, isStrict } from './strict-rule.ts';
 import { isTypedOnlyRule } from './typed-only.ts';
 
 export interface KnownNames {
   /** The trust domain that the broker serves. Enables a warning for rules that match only other domains. */
   readonly trustDomain?: string | undefined;
-  /** Replaces `trustDomain` if the broker serves several. */
+  /** All that the broker serves, instead of `trustDomain`. Enables a finding for restrictions on other domains. */
   readonly trustDomains?: readonly string[] | undefined;
   /** All key names. Enables a warning for rules that match none of them. */
   readonly knownKeys?: readonly string[] | undefined;
@@ -30,15 +32,11 @@ export interface KnownNames {
 interface LintContext extends KnownNames {
   readonly now?: number | undefined;
   readonly report: Report;
+  readonly tenantOf: TenantOf;
 }
 
-// Four years cover weekdays and exceptions. An annual date takes 28 years to fall on every weekday.
-const DAYS_LOOKED_AHEAD = 1500;
-const DAYS_OF_28_YEARS = 10_228;
 /** Includes the hour that the end of daylight saving time adds. */
 const MAX_PERIOD_HOURS = { day: 25, week: 169, month: 745, quarter: 2209, year: 8785 };
-/** The start date for window checks if the caller supplies no time. */
-const DEFAULT_START: number = Date.UTC(2026, 0, 1);
 
 export function lintRules(rules: readonly LoadedRule[], context: LintContext): void {
   const denies = rules.filter((rule) => rule.effect === 'deny' && rule.dynamic === undefined);
@@ -63,7 +61,6 @@ export function lintRules(rules: readonly LoadedRule[], context: LintContext): v
     warnOfNames(rule, context, keys, isOfSubjects ? undefined : workloads);
     warnOfAlgorithms(rule, context.report);
     if (rule.dynamic !== undefined) {
-      warnOfTimes(rule, context);
       warnOfLimits(rule, context.report);
     }
     if (rule.effect === 'deny') continue;
@@ -78,26 +75,46 @@ export function lintRules(rules: readonly LoadedRule[], context: LintContext): v
     }
     // An emergency rule can override a deny rule that stops an unconditional one.
     if (rule.dynamic?.isEmergency && hasExceptions) continue;
-    warnOfNoEffect(rule, findAllow, context.report);
+    checkEffect(rule, findAllow, context);
   }
 }
 
-function warnOfNoEffect(rule: LoadedRule, findAllow: RuleSearch, report: Report): void {
-  // An unconditional rule allows no finished payload, so it never replaces a rule that does.
-  const wider =
-    rule.dynamic?.typed.jwt?.finishedPayload !== true
-      ? findAllow(rule, (allow) => allow !== rule && covers(allow, rule))
-      : undefined;
-  // For two equivalent rules, warn only about the later one.
+/** A rule that a wider one replaces is harmless, unless its author relies on terms that therefore never apply. */
+function checkEffect(rule: LoadedRule, findAllow: RuleSearch, { tenantOf, report }: LintContext): void {
+  const { dynamic } = rule;
+  // An unconditional rule allows no finished payload or delegated request, and records no dry run.
   if (
-    wider !== undefined &&
-    (wider.index < rule.index || !covers(rule, wider) || rule.dynamic !== undefined)
+    dynamic?.typed.jwt?.finishedPayload ||
+    dynamic?.identity?.subjects ||
+    dynamic?.observeUntil !== undefined
   ) {
-    report.warn(
-      ['rules', rule.index, 'id'],
-      `the rule \`${rule.id}\` has no effect: the rule \`${wider.id}\` allows the same requests unconditionally`,
-    );
+    return;
   }
+  const wider = findAllow(rule, (allow) => allow !== rule && covers(allow, rule));
+  if (wider === undefined) return;
+  const path = ['rules', rule.index, 'id'];
+  const fact = ({ id }: LoadedRule): string =>
+    `the rule \`${rule.id}\` has no effect: the rule \`${id}\` allows the same requests unconditionally`;
+  const isInSameFile = ({ id }: LoadedRule): boolean => tenantOf(id) === tenantOf(rule.id);
+  const voiding = hasOnlyConditions(rule)
+    ? findAllow(rule, (allow) => isInSameFile(allow) && covers(allow, rule))
+    : undefined;
+  if (voiding !== undefined) {
+    report.refuseIfNew(
+      ['void-terms', rule.id],
+      path,
+      `${fact(voiding)}; remove those workloads, keys or operations from \`${voiding.id}\`, or delete \`${rule.id}\``,
+    );
+  } else if (wider.index < rule.index || !covers(rule, wider) || dynamic !== undefined) {
+    // For two equivalent rules, warn only about the later one.
+    report.warn(path, fact(wider));
+  }
+}
+
+/** The check of overlaps judges strict rules. Like that check, this exempts `verify`, which anyone with the public key can do. */
+function hasOnlyConditions(rule: LoadedRule): boolean {
+  if (rule.dynamic === undefined || !isOrdinary(rule) || isStrict(rule)) return false;
+  return rule.operations.some((operation) => operation !== 'verify');
 }
 
 function isTyped(operation: Operation): boolean {
@@ -139,8 +156,18 @@ function warnOfNames(
   } else if (workloads !== undefined && !matchAny(rule.workloads, workloads)) {
     report.warn([...path, 'workloads'], `the rule \`${rule.id}\` matches no known workload`);
   }
-  if (keys !== undefined && rule.keys.length > 0 && !matchAny(rule.keys, keys)) {
-    report.warn([...path, 'keys'], `the rule \`${rule.id}\` matches no existing key`);
+  if (keys !== undefined) warnOfKeys(rule, keys, report);
+}
+
+/** This cannot be a finding: a key is safe only if the rules that restrict it precede its creation. */
+function warnOfKeys(rule: LoadedRule, keys: readonly (readonly string[])[], report: Report): void {
+  const path = ['rules', rule.index, 'keys'];
+  if (rule.keys.length > 0 && !matchAny(rule.keys, keys)) {
+    report.warn(path, `the rule \`${rule.id}\` matches no existing key`);
+  } else if (rule.keys.length > 1 && (rule.effect === 'deny' || isStrict(rule))) {
+    for (const { text } of rule.keys.filter((pattern) => !matchAny([pattern], keys))) {
+      report.warn(path, `${quoteSource(text)} in the rule \`${rule.id}\` matches no existing key`);
+    }
   }
 }
 
@@ -149,34 +176,13 @@ function matchAny(patterns: readonly Pattern[], names: readonly (readonly string
 }
 
 function warnOfAlgorithms(rule: LoadedRule, report: Report): void {
-  const { algorithms } = rule;
-  if (algorithms === undefined || rule.deniesAll) return;
-  for (const operation of rule.operations) {
-    if (!OPERATION_ALGORITHMS[operation].some((algorithm) => algorithms.includes(algorithm))) {
-      report.warn(
-        ['rules', rule.index, 'algorithms'],
-        `the rule \`${rule.id}\` never matches ${operation}: none of its algorithms supports that operation`,
-      );
-    }
-  }
-}
-
-function warnOfTimes(rule: LoadedRule, { now, report }: LintContext): void {
-  const schedule = rule.dynamic?.schedule;
-  if (schedule === undefined) return;
-  const path = ['rules', rule.index];
-  if (now !== undefined && schedule.notAfter !== undefined && schedule.notAfter <= now) {
-    report.warn([...path, 'not-after'], `the rule \`${rule.id}\` has expired`);
-    return;
-  }
-  const from = dayOfInstant(Math.max(now ?? DEFAULT_START, schedule.notBefore ?? 0)) - 1;
-  const until =
-    schedule.notAfter === undefined ? Number.POSITIVE_INFINITY : dayOfInstant(schedule.notAfter) + 1;
-  for (const [i, window] of schedule.windows.entries()) {
-    const ahead = window.dates === undefined ? DAYS_LOOKED_AHEAD : DAYS_OF_28_YEARS;
-    if (!opensWithin(window, from, until, ahead)) {
-      report.warn([...path, 'windows', i], `the window ${quoteSource(window.text)} never opens`);
-    }
+  // For these, it is a finding.
+  if (rule.effect === 'deny' || isStrict(rule)) return;
+  for (const operation of unmatchedOperations(rule)) {
+    report.warn(
+      ['rules', rule.index, 'algorithms'],
+      `the rule \`${rule.id}\` never matches ${operation}: none of its algorithms supports that operation`,
+    );
   }
 }
 

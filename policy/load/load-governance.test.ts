@@ -1,15 +1,18 @@
 import { describe, expect, it } from 'vitest';
 import {
   ANNA,
-  BEN,
   file,
   GROUPS,
+  load,
   PEOPLE,
   person,
   refusals,
   warnings,
 } from '../../test/fakes/approvals/quorum-policy.ts';
+import { guardingOnly } from '../../test/fakes/policy/lifecycle-methods.ts';
 import { compilePolicy } from '../decide/compile.ts';
+import { otherGains } from '../diff/other-gains.ts';
+import { readPolicyText } from './policy-text.ts';
 
 /** Tests the approvals required for policy changes and key lifecycle operations. */
 
@@ -44,7 +47,7 @@ describe('governance', () => {
   });
   it('rejects a quorum for policy changes that the sole administrator could reach only by approving their own proposal', () => {
     const alice = 'spiffe://example.org/human/alice';
-    const approvers = [person('anna', ANNA, { spiffeId: alice }), person('ben', BEN)];
+    const approvers = [person('anna', ANNA, { spiffeId: alice }), PEOPLE[1]];
     const parts = { approvers, groups: { treasury: ['anna', 'ben'] } };
     expect(refusals(governed(GOVERNANCE, parts), { administrators: [alice] })).toContain(
       'cannot get 2 approvals',
@@ -54,7 +57,7 @@ describe('governance', () => {
   it('reads an active policy without its administrators, although no member of a role can meet its quorums', () => {
     const alice = 'spiffe://example.org/human/alice';
     const policy = governed(GOVERNANCE, {
-      approvers: [person('anna', ANNA, { spiffeId: alice }), person('ben', BEN)],
+      approvers: [person('anna', ANNA, { spiffeId: alice }), PEOPLE[1]],
       groups: { treasury: ['anna', 'ben'] },
       roles: [{ id: 'operators', members: [alice], allow: { methods: ['Admin.*'] } }],
       lifecycle: [{ id: 'removal', methods: ['Admin.DestroyKeyVersion'], quorum: GOVERNANCE }],
@@ -64,10 +67,41 @@ describe('governance', () => {
     expect(refusals(policy, { isInForce: true, administrators: [alice] })).toContain('cannot get 2');
     expect(refusals(policy)).toContain('cannot get 2');
   });
-  it('warns about approvers who could approve their own proposals', () => {
-    expect(warnings(governed(GOVERNANCE))).toEqual([
-      expect.stringContaining('cannot prevent `anna`, `ben`, `cleo` from approving their own proposals'),
-    ]);
+  it('refuses a voter who states neither an identity nor that they have none', () => {
+    const withAnna = (more: object) =>
+      file({
+        approvers: [person('anna', ANNA, more), ...PEOPLE.slice(1)],
+        groups: GROUPS,
+        governance: GOVERNANCE,
+      });
+    expect(refusals(withAnna({}))).toMatch(
+      /`anna` could approve their own proposals: add .*`spiffeId: none`/,
+    );
+    expect(refusals(withAnna({}), { isInForce: true })).toBe('');
+    const id = 'spiffe://example.org/anna';
+    for (const more of [{ spiffeId: id }, { spiffeId: 'none' }, { alsoRequestsAs: [id] }])
+      expect(warnings(withAnna(more), { peoplePrefix: 'spiffe://example.org/sso' })).toEqual([]);
+    expect(load(withAnna({ spiffeId: 'none' })).approvers[0]?.spiffeId).toBeUndefined();
+    const before = readPolicyText(withAnna({}), { isInForce: true });
+    expect(otherGains(before, readPolicyText(withAnna({ spiffeId: 'none' }))).found).toEqual([]);
+  });
+
+  it('refuses a lifecycle method whose every caller would need their own vote', () => {
+    const root = 'spiffe://example.org/root';
+    const callingOnly = (methods: string[]) =>
+      file({
+        approvers: [person('anna', ANNA, { spiffeId: root }), PEOPLE[1]],
+        groups: { treasury: ['anna', 'ben'] },
+        roles: [{ id: 'r', members: ['spiffe://example.org/operator'], allow: { methods } }],
+        lifecycle: [
+          { id: 'l', methods: ['Admin.ActivateKeyVersion', 'Admin.DestroyKeyVersion'], quorum: GOVERNANCE },
+        ],
+      });
+    const options = { administrators: [root] };
+    expect(refusals(callingOnly(['Admin.DestroyKeyVersion']), options)).toContain(
+      'everyone who may call Admin.ActivateKeyVersion',
+    );
+    expect(refusals(callingOnly(['Admin.DestroyKeyVersion', 'Admin.ActivateKeyVersion']), options)).toBe('');
   });
 });
 
@@ -75,13 +109,13 @@ describe('lifecycle', () => {
   const quorum = { approvals: 2, of: 'treasury', within: '1d' };
   const managed = (...lifecycle: object[]): Uint8Array =>
     file({ approvers: PEOPLE, groups: GROUPS, lifecycle });
-  const ALL = { id: 'makes-keys', methods: ['Admin.CreateKey', 'Admin.ImportKey'], quorum };
+  const ALL = { id: 'makes-keys', ...guardingOnly('Admin.CreateKey', 'Admin.ImportKey'), quorum };
 
   it('finds the approval quorum that applies to a key administration method and key name', () => {
     const policy = compilePolicy(
       managed(
-        { id: 'payments', methods: ['Admin.CreateKey'], keys: ['payments/**'], quorum },
-        { id: 'imports', methods: ['Admin.ImportKey'], quorum: { ...quorum, approvals: 1 } },
+        { id: 'payments', ...guardingOnly('Admin.CreateKey'), keys: ['payments/**'], quorum },
+        { id: 'imports', ...guardingOnly('Admin.ImportKey'), quorum: { ...quorum, approvals: 1 } },
       ),
       { hash: 'h' },
     );
@@ -114,10 +148,14 @@ describe('lifecycle', () => {
       [ALL, { ...ALL, id: 'more', keys: ['a/*'] }],
       'can match the same method and key',
     ],
-    ['a duplicate id', [ALL, { ...ALL, methods: ['Admin.CreateKey'] }], 'is already used by lifecycle[0]'],
+    [
+      'a duplicate id',
+      [ALL, { ...ALL, ...guardingOnly('Admin.CreateKey') }],
+      'is already used by lifecycle[0]',
+    ],
     [
       'a rule without a quorum',
-      [{ id: 'a', methods: ['Admin.CreateKey'] }],
+      [{ id: 'a', ...guardingOnly('Admin.CreateKey') }],
       '`lifecycle[0].quorum` is missing',
     ],
   ])('rejects a policy whose key lifecycle rules are invalid: %s', (_, lifecycle, message) =>

@@ -8,7 +8,7 @@ import { isPoolKeyName } from '../names/pool-key-name.ts';
 import { loadPatterns } from '../rule/load-patterns.ts';
 import { type Pattern, parseKeyPattern, parseSpiffeIdPattern, patternsOverlap } from '../rule/pattern.ts';
 import { PatternIndex } from '../rule/pattern-index.ts';
-import { isDefinitelyOpen, MAX_CLOCK_UNCERTAINTY_MS, type Window } from '../rule/windows.ts';
+import { isDefinitelyOpen, MAX_CLOCK_UNCERTAINTY_MS, opensAgain, type Window } from '../rule/windows.ts';
 import type { KeyTermsDocument } from '../schema/key-schema.ts';
 import type { Report } from '../source/report.ts';
 import { loadWindow } from '../terms/load-schedule.ts';
@@ -241,5 +241,6 @@ function withWindows({ windows, ...terms }: LoadedKeyTerms): KeyPolicy {
   const isOpen = (now: number, uncertaintyMs: number): boolean =>
     isDefinitelyOpen(schedule, now, uncertaintyMs, MAX_CLOCK_UNCERTAINTY_MS);
   const text = windows.map((window) => window.text).join(' or ');
-  return { ...terms, rotation: { ...terms.rotation, windows: { text, isOpen } } };
+  const anyOpensAgain = (from: number): boolean => windows.some((window) => opensAgain(window, from));
+  return { ...terms, rotation: { ...terms.rotation, windows: { text, isOpen, opensAgain: anyOpensAgain } } };
 }

@@ -17,12 +17,15 @@ import {
   patternsOverlap,
 } from '../rule/pattern.ts';
 import { spiffeIdOrUndefined } from '../rule/scope.ts';
+import { seatsMet } from '../rule/seats.ts';
 import { DEFAULT_QUORUM_USES } from '../schema/defaults.ts';
-import type {
-  ApproverDocument,
-  GovernanceDocument,
-  LifecycleDocument,
-  LifecycleMethod,
+import {
+  type ApproverDocument,
+  type GovernanceDocument,
+  type LifecycleDocument,
+  type LifecycleMethod,
+  NONE,
+  unlessNone,
 } from '../schema/quorum-schema.ts';
 import type { PolicyDocument } from '../schema/schema.ts';
 import type { Report } from '../source/report.ts';
@@ -35,6 +38,8 @@ import { loadSeats } from './load-seats.ts';
 export interface LoadedLifecycleRule {
   readonly id: string;
   readonly methods: readonly LifecycleMethod[];
+  /** Only declares the author's intent. */
+  readonly exceptMethods?: readonly LifecycleMethod[];
   /** Undefined matches every key, including the broker's own. */
   readonly keys: readonly Pattern[] | undefined;
   readonly quorum: Quorum;
@@ -45,7 +50,7 @@ type QuorumFields = GovernanceDocument & {
   readonly uses?: number;
   readonly blind?: boolean;
   readonly presence?: 'required' | 'none';
-  readonly bind?: readonly string[] | undefined;
+  readonly bind?: readonly string[] | typeof NONE | undefined;
   readonly covers?: Quorum['covers'];
   readonly emergency?: boolean;
 };
@@ -68,9 +73,11 @@ export class ApproverDirectory {
   }
 
   #loadApprover(one: ApproverDocument, path: YamlPath, report: Report): Approver {
-    const id = one.spiffeId === undefined ? undefined : spiffeIdOrUndefined(one.spiffeId);
-    if (one.spiffeId !== undefined && (id === undefined || id.segments.length === 0))
-      report.refuse([...path, 'spiffeId'], `${quoteSource(one.spiffeId)} is not a SPIFFE ID with a path`);
+    const spiffeId = unlessNone(one.spiffeId);
+    const id = spiffeId === undefined ? undefined : spiffeIdOrUndefined(spiffeId);
+    if (spiffeId !== undefined && (id === undefined || id.segments.length === 0)) {
+      report.refuse([...path, 'spiffeId'], `${quoteSource(spiffeId)} is not a SPIFFE ID with a path`);
+    }
     const also = loadPatterns(
       one.alsoRequestsAs ?? [],
       parseSpiffeIdPattern,
@@ -83,7 +90,8 @@ export class ApproverDirectory {
     return {
       id: one.id,
       keys: one.keys.map((key, i) => loadKey(key, [...path, 'keys', i], report)),
-      spiffeId: one.spiffeId,
+      spiffeId,
+      ...(one.spiffeId === NONE && { hasNoSpiffeId: true }),
       alsoRequestsAs: one.alsoRequestsAs ?? [],
       ...(one.alsoActsAs && { alsoActsAs: one.alsoActsAs }),
     };
@@ -107,6 +115,7 @@ export class ApproverDirectory {
     if (report.issues.length === before) {
       this.#warnOfUnusedMethods(fields.methods ?? [], seats.groups, [...path, 'methods'], report);
     }
+    const bind = unlessNone(fields.bind);
     return {
       ...seats,
       ...(fields.wait !== undefined && {
@@ -118,7 +127,7 @@ export class ApproverDirectory {
       blind: fields.blind ?? false,
       withoutPresence: fields.presence === 'none',
       covers: fields.covers ?? 'act',
-      ...(fields.bind && { bind: [...new Set(fields.bind)].sort() }),
+      ...(bind && { bind: [...new Set(bind)].sort() }),
       emergency: fields.emergency ?? false,
     };
   }
@@ -129,9 +138,30 @@ export class ApproverDirectory {
     return [...this.#membersOf(groups)].find((id) => requesters.every((pattern) => this.#isOwn(id, pattern)));
   }
 
-  /** Returns the members without `spiffeId` or `alsoRequestsAs`, whose self-approval cannot be detected. */
-  unmapped(groups: readonly string[]): readonly string[] {
-    return [...this.#membersOf(groups)].filter((id) => this.#requestsAs.get(id)?.length === 0);
+  /** Refuses each voter on policy changes whose own proposals the broker could not recognise. */
+  checkIdentified(groups: readonly string[], report: Report): void {
+    const voters = this.#membersOf(groups);
+    for (const [i, { id, hasNoSpiffeId }] of this.approvers.entries()) {
+      if (!voters.has(id) || hasNoSpiffeId || this.#requestsAs.get(id)?.length !== 0) continue;
+      report.refuseIfNew(
+        ['unidentified-approver', id],
+        ['approvers', i, 'id'],
+        `${quoteSource(id)} could approve their own proposals: add their \`spiffeId\`, or \`spiffeId: none\` if they have none`,
+      );
+    }
+  }
+
+  /** True if there are requesters, and each could meet the quorum only with their own vote. */
+  needsOwnVote(quorum: Quorum, requesters: readonly Pattern[]): boolean {
+    const directory = { groupMembers: (group: string) => this.#membersOf([group]) };
+    const signers = [...this.#membersOf(quorum.groups)].filter((id) => this.#canSign(id, quorum.methods));
+    const isStuck = (requester: Pattern): boolean =>
+      !seatsMet(
+        quorum,
+        signers.filter((id) => !this.#isOwn(id, requester)),
+        directory,
+      );
+    return requesters.length > 0 && requesters.every(isStuck);
   }
 
   #membersOf(groups: readonly string[]): ReadonlySet<string> {
@@ -329,20 +359,23 @@ export function loadLifecycle(
   requesters: (method: string, rule: string) => readonly Pattern[],
   report: Report,
 ): LoadedLifecycleRule[] {
-  const rules = documents.map(({ id, methods, keys, quorum }, i): LoadedLifecycleRule => {
-    const path = ['lifecycle', i];
-    return {
-      id,
-      methods: [...new Set(methods)],
-      keys: keys === undefined ? undefined : loadPatterns(keys, parseKeyPattern, [...path, 'keys'], report),
-      quorum: approvers.quorum(
-        quorum,
-        [...path, 'quorum'],
-        methods.flatMap((method) => requesters(method, id)),
-        report,
-      ),
-    };
-  });
+  const rules = documents.map(
+    ({ id, methods, 'except-methods': exceptMethods, keys, quorum }, i): LoadedLifecycleRule => {
+      const path = ['lifecycle', i];
+      return {
+        id,
+        methods: [...new Set(methods)],
+        ...(exceptMethods && { exceptMethods }),
+        keys: keys === undefined ? undefined : loadPatterns(keys, parseKeyPattern, [...path, 'keys'], report),
+        quorum: approvers.quorum(
+          quorum,
+          [...path, 'quorum'],
+          methods.flatMap((method) => requesters(method, id)),
+          report,
+        ),
+      };
+    },
+  );
   for (const [i, rule] of rules.entries()) {
     const earlier = rules.slice(0, i).find((other) => overlaps(rule, other));
     if (earlier !== undefined) {
@@ -353,6 +386,24 @@ export function loadLifecycle(
     }
   }
   return rules;
+}
+
+/** Refuses a rule under which nobody can get one of its methods approved, which would stop a rotation. */
+export function checkLifecycleCallers(
+  rules: readonly LoadedLifecycleRule[],
+  approvers: ApproverDirectory,
+  requesters: (method: string, rule: string) => readonly Pattern[],
+  report: Report,
+): void {
+  for (const [i, { id, methods, quorum }] of rules.entries()) {
+    for (const method of methods.filter((one) => approvers.needsOwnVote(quorum, requesters(one, id)))) {
+      report.refuseIfNew(
+        ['needs-own-vote', id, method],
+        ['lifecycle', i, 'quorum'],
+        `everyone who may call ${method} would need their own vote under \`${id}\`: add an approver to its groups, or give the method to someone else in \`roles\``,
+      );
+    }
+  }
 }
 
 function overlaps(a: LoadedLifecycleRule, b: LoadedLifecycleRule): boolean {

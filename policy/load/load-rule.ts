@@ -4,6 +4,7 @@ import { canonicalAlgorithmName } from '../../hsm-adapters/algorithms.ts';
 import { ALL_OPERATIONS, OPERATIONS, type Operation, withOperationsExpanded } from '../operations.ts';
 import { loadPatterns } from '../rule/load-patterns.ts';
 import { type Pattern, parseKeyPattern, parseSpiffeIdPattern } from '../rule/pattern.ts';
+import { NONE } from '../schema/quorum-schema.ts';
 import type { ParsedRule, RuleDocument } from '../schema/schema.ts';
 import type { Report } from '../source/report.ts';
 import type { YamlPath } from '../source/source.ts';
@@ -26,6 +27,8 @@ export interface LoadedRule {
   readonly deniesAll?: true;
   /** The operations that a deny rule deliberately leaves open. Decisions do not read it. */
   readonly exceptOperations?: readonly Operation[] | undefined;
+  /** Set for `bind: none` in the quorum, which only declares the author's intent. */
+  readonly bindsNothing?: true;
   /** Undefined matches every algorithm. */
   readonly algorithms: readonly string[] | undefined;
   /** The broker freezes the rule after it has been unused for this long. Decisions do not read it. */
@@ -83,6 +86,7 @@ function loadExpanded(rule: RuleDocument, index: number, context: RuleContext): 
     index,
     id: rule.id,
     effect: rule.effect,
+    ...(rule.quorum?.bind === NONE && { bindsNothing: true as const }),
     workloads: loadPatterns(rule.workloads, parseSpiffeIdPattern, [...path, 'workloads'], report),
     keys: loadPatterns(rule.keys ?? [], parseKeyPattern, [...path, 'keys'], report),
     operations: OPERATIONS.filter((operation) => rule.operations.includes(operation)),

@@ -10,6 +10,7 @@ import {
   refusals,
   SETTLE,
 } from '../../test/fakes/approvals/quorum-policy.ts';
+import { guardingOnly } from '../../test/fakes/policy/lifecycle-methods.ts';
 import { authorityOf } from '../decide/authority.ts';
 import { quorumOfRule } from '../decide/rule-quorum.ts';
 import { diffPolicyTexts } from '../diff/diff.ts';
@@ -24,7 +25,7 @@ const TEAMS = all(part('security'), part('engineering'));
 
 const PLACES = {
   settles: (quorum: object) => ({ rules: [{ ...RULE, quorum }] }),
-  keys: (quorum: object) => ({ lifecycle: [{ id: 'keys', methods: ['Admin.CreateKey'], quorum }] }),
+  keys: (quorum: object) => ({ lifecycle: [{ id: 'keys', ...guardingOnly('Admin.CreateKey'), quorum }] }),
   governance: (quorum: object) => ({ governance: quorum }),
 };
 

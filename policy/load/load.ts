@@ -21,20 +21,26 @@ import { checkIdentities } from '../tenants/load-tenants.ts';
 import { loadNamedLimits } from '../terms/load-limit.ts';
 import { loadDates } from '../terms/load-schedule.ts';
 import type { RuleContext } from '../terms/term.ts';
-import { groupsField } from '../terms/written-seats.ts';
 import { checkAlternatives } from './check-alternatives.ts';
 import { checkDenials } from './check-denials.ts';
 import { checkGuessLimits } from './check-guess-limits.ts';
+import { checkMissedRequests } from './check-missed-requests.ts';
 import { checkOverlaps } from './check-overlaps.ts';
 import { checkRunClaims } from './check-run-claims.ts';
+import { checkTimes } from './check-times.ts';
 import { RuleCompactor } from './compact-rules.ts';
 import type { CountHistory } from './counts.ts';
-import { warnOfUnguardedMethods } from './lifecycle-guards.ts';
+import { checkUnguardedMethods } from './lifecycle-guards.ts';
 import { loadLimitUsers } from './limit-users.ts';
 import { type KnownNames, lintRules } from './lint-rules.ts';
 import { type LoadedKeyTerms, loadKeyTerms } from './load-keys.ts';
 import { loadProfile } from './load-profile.ts';
-import { ApproverDirectory, type LoadedLifecycleRule, loadLifecycle } from './load-quorum.ts';
+import {
+  ApproverDirectory,
+  checkLifecycleCallers,
+  type LoadedLifecycleRule,
+  loadLifecycle,
+} from './load-quorum.ts';
 import {
   ADMINISTRATORS_ROLE,
   administratorRole,
@@ -206,9 +212,12 @@ export function loadWithFindings(composed: ComposedPolicy, options: PolicyOption
   }
   if (report.issues.length > 0) return refusedPolicy(withLikelyCauses(report.issues, composed.nearMisses));
   checkOverlaps(rules, tenantOf, options.now, report);
-  warnOfUnguardedMethods(lifecycle, report);
+  checkUnguardedMethods(lifecycle, tenantOf, report);
+  if (options.administrators !== undefined) checkLifecycleCallers(lifecycle, approvers, callers, report);
+  checkTimes({ rules, limits, keys }, options.now, report);
+  checkMissedRequests(rules, options.trustDomains, tenantOf, report);
   const limitUsers = loadLimitUsers([...limits.keys()], rules, report);
-  lintRules(rules, { ...options, report });
+  lintRules(rules, { ...options, tenantOf, report });
   checkDenials(rules, tenants, options.now, report);
   return {
     issues: [],
@@ -282,9 +291,7 @@ function loadGovernance(
     callers('Admin.ActivatePolicy'),
     report,
   );
-  if (report.issues.length === before) {
-    warnOfUnmapped(approvers, groups, ['governance', groupsField(governance)], report);
-  }
+  if (report.issues.length === before) approvers.checkIdentified(groups, report);
   return {
     approvals,
     groups,
@@ -294,22 +301,6 @@ function loadGovernance(
     withinMs,
     methods,
   };
-}
-
-/** An approver without a known SPIFFE ID could also be an operator and approve their own proposal. */
-function warnOfUnmapped(
-  approvers: ApproverDirectory,
-  groups: readonly string[],
-  path: YamlPath,
-  report: Report,
-): void {
-  const unmapped = approvers.unmapped(groups);
-  if (unmapped.length > 0) {
-    report.warn(
-      path,
-      `cannot prevent ${unmapped.map((id) => quoteSource(id)).join(', ')} from approving their own proposals: set \`spiffeId\` or \`alsoRequestsAs\``,
-    );
-  }
 }
 
 function checkIds({ roles, rules, lifecycle, keys }: PolicyDocument, report: Report): void {

@@ -1,6 +1,7 @@
 /** Limits what a policy may give to the identities that `people_ca` in lastmile.yaml can name. */
 
 import { parseSpiffeIdPattern, patternsOverlap } from '../rule/pattern.ts';
+import { NONE } from '../schema/quorum-schema.ts';
 import type { PolicyDocument } from '../schema/schema.ts';
 import { POLICY_CHOOSING_METHOD, roleMethodMatches } from '../schema/vocabulary.ts';
 import type { Report } from '../source/report.ts';
@@ -20,7 +21,7 @@ export function checkPeople({ roles, approvers }: PolicyDocument, prefix: string
     }
   }
   for (const [i, { id, spiffeId, alsoRequestsAs = [] }] of approvers.entries()) {
-    if (spiffeId === undefined || !isPerson(spiffeId)) continue;
+    if (spiffeId === undefined || spiffeId === NONE || !isPerson(spiffeId)) continue;
     if (alsoRequestsAs.some((other) => !other.startsWith(`${prefix}/`))) continue;
     report.refuseIfNew(
       ['approver-without-login', spiffeId, id],

@@ -5,6 +5,7 @@
 
 import { isMap, type PolicyDocument } from '../load/policy-text.ts';
 import { canonical } from '../names/canonical.ts';
+import { NONE } from '../schema/quorum-schema.ts';
 import type { WrittenPolicy } from '../schema/schema.ts';
 import type { Freeze } from './frozen.ts';
 
@@ -58,7 +59,8 @@ const SECTIONS: Sections = {
       item('tenant', tenant.id, tenant),
       ...holders('tenant-owner', tenant.id, owners),
     ]),
-  approvers: ({ approvers = [] }) => approvers.map((approver) => item('approver', approver.id, approver)),
+  approvers: ({ approvers = [] }) =>
+    approvers.map((approver) => item('approver', approver.id, withoutNone(approver))),
   groups: ({ groups = {} }) =>
     Object.entries(groups).flatMap(([name, members]) => holders('group-member', name, members)),
   governance: ({ governance }) => (governance === undefined ? [] : [item('governance', '', governance)]),
@@ -137,4 +139,10 @@ function normalised(value: unknown): unknown {
   if (!Array.isArray(value)) return value;
   const byText = new Map(value.map(normalised).map((one) => [canonical(one), one]));
   return [...byText.keys()].sort().map((text) => byText.get(text));
+}
+
+/** `spiffeId: none` links no identity, so adding it changes no fact. */
+function withoutNone<Approver extends { readonly spiffeId?: string | undefined }>(approver: Approver) {
+  const { spiffeId, ...rest } = approver;
+  return spiffeId === NONE ? rest : approver;
 }

@@ -3,6 +3,7 @@
 import { quorumText } from '../diff/quorum-lines.ts';
 import { isMap, type PolicyDocument } from '../load/policy-text.ts';
 import { canonical } from '../names/canonical.ts';
+import { unlessNone } from '../schema/quorum-schema.ts';
 import { changedTerms, type FactDifference, type FactKind } from './access-facts.ts';
 import { type Account, accountName } from './people.ts';
 
@@ -110,7 +111,8 @@ function linkedNames(terms: PolicyDocument = {}): string[] {
   return [spiffeId, namesIn(terms, 'alsoRequestsAs'), alsoActsAs.map(accountName)].flat();
 }
 
-function quorumWords(quorum: PolicyDocument): string {
+function quorumWords({ bind, ...rest }: PolicyDocument): string {
+  const quorum = unlessNone(bind) === undefined ? rest : { ...rest, bind };
   const lists = ['bind', 'methods'].filter((term) => term in quorum);
   return quorumText({
     ...quorum,

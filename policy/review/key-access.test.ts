@@ -1,5 +1,6 @@
 import { generateKeyPairSync } from 'node:crypto';
 import { describe, expect, it } from 'vitest';
+import { guardingOnly } from '../../test/fakes/policy/lifecycle-methods.ts';
 import { loadPolicy } from '../load/load.ts';
 import { AccessModel } from './access-model.ts';
 import { reviewAccess } from './access-review.ts';
@@ -137,7 +138,7 @@ describe('the managers of a key', () => {
 
   it('need the approvals that the broker asks for, and cannot use the policy file under governance', () => {
     const lifecycle = [
-      { id: 'new', methods: ['Admin.CreateKey'], quorum: TWO },
+      { id: 'new', ...guardingOnly('Admin.CreateKey'), quorum: TWO },
       { id: 'elsewhere', methods: ['Admin.DestroyKeyVersion'], keys: ['pay/*'], quorum: TWO },
     ];
     const found = review([{ quorum: TWO }], { roles, lifecycle, governance: SECURITY });

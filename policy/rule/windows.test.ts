@@ -5,7 +5,7 @@ import {
   isOpenAtInstant,
   isPossiblyOpen,
   isTimeZone,
-  opensWithin,
+  opensBetween,
   parseDays,
   parseTimeOfDay,
   type Schedule,
@@ -182,13 +182,11 @@ describe('dates', () => {
 
   it('detects whether a window ever opens', () => {
     const day = at('2026-11-21T00:00:00Z') / 86_400_000;
-    expect(opensWithin(windowOf({ days: 'mon', dates: ['2026-12-24'] }), day, Infinity, 1500)).toBe(false);
-    expect(opensWithin(windowOf({ days: 'thu', dates: ['2026-12-24'] }), day, Infinity, 1500)).toBe(true);
-    expect(opensWithin(windowOf({ dates: ['2026-11-20'] }), day, Infinity, 1500)).toBe(false);
-    expect(opensWithin(windowOf({ dates: ['2026-12-24'], except: ['12-24'] }), day, Infinity, 1500)).toBe(
-      false,
-    );
-    expect(opensWithin(windowOf({ dates: ['2036-12-24'] }), day, Infinity, 1500)).toBe(true);
+    expect(opensBetween(windowOf({ days: 'mon', dates: ['2026-12-24'] }), day, Infinity)).toBe(false);
+    expect(opensBetween(windowOf({ days: 'thu', dates: ['2026-12-24'] }), day, Infinity)).toBe(true);
+    expect(opensBetween(windowOf({ dates: ['2026-11-20'] }), day, Infinity)).toBe(false);
+    expect(opensBetween(windowOf({ dates: ['2026-12-24'], except: ['12-24'] }), day, Infinity)).toBe(false);
+    expect(opensBetween(windowOf({ dates: ['2036-12-24'] }), day, Infinity)).toBe(true);
   });
 });
 

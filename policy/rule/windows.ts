@@ -43,6 +43,11 @@ export interface Minutes {
 const MINUTE_MS = 60_000;
 const DAY_MS = 86_400_000;
 const DAY_MINUTES = 1440;
+// Four years cover weekdays and exceptions. An annual date takes 28 years to fall on every weekday.
+const DAYS_OF_4_YEARS = 1500;
+const DAYS_OF_28_YEARS = 10_228;
+/** The last day that a policy can name. */
+export const LAST_DAY: number = Date.UTC(9999, 11, 31) / DAY_MS;
 const DAY_NAMES = ['mon', 'tue', 'wed', 'thu', 'fri', 'sat', 'sun'] as const;
 
 /** The hard limit on clock uncertainty for time windows, regardless of the policy. */
@@ -133,17 +138,36 @@ export function weekday(day: number): number {
   return (((day + 3) % 7) + 7) % 7;
 }
 
-/** Searches `[fromDay, toDay)`, at most `days` days from `fromDay` and from each date range. Ignores daylight saving. */
-export function opensWithin(window: Window, fromDay: number, toDay: number, days: number): boolean {
+/** True if the window starts on a day in `[fromDay, toDay)`. Ignores daylight saving. */
+export function opensBetween(window: Window, fromDay: number, toDay: number): boolean {
   const dated = window.dates?.filter(({ monthDay }) => monthDay === undefined) ?? [];
   const isDatedOnly = window.dates !== undefined && dated.length === window.dates.length;
-  const isOpenOn = (day: number): boolean => beginsOn(window, day) && !includesDay(window.except, day);
-  const ranges = isDatedOnly ? dated : [{ from: fromDay, to: fromDay + days }, ...dated];
-  return ranges.some(({ from, to }) => {
-    const last = Math.min(to, toDay - 1, Math.max(from, fromDay) + days);
-    for (let day = Math.max(from, fromDay); day <= last; day++) if (isOpenOn(day)) return true;
-    return false;
-  });
+  const ranges = isDatedOnly ? dated : [{ from: fromDay, to: toDay }, ...dated];
+  return ranges.some(({ from, to }) =>
+    opensInRange(window, Math.max(from, fromDay), Math.min(to, toDay - 1, LAST_DAY)),
+  );
+}
+
+function opensInRange(window: Window, firstDay: number, lastDay: number): boolean {
+  let daysLeft = window.dates === undefined ? DAYS_OF_4_YEARS : DAYS_OF_28_YEARS;
+  for (let day = firstDay; day <= lastDay && daysLeft > 0; day++, daysLeft--) {
+    // Skip an exception as a whole, because it may be longer than the search.
+    const pause = window.except.find(
+      ({ monthDay, from, to }) => monthDay === undefined && from <= day && day <= to,
+    );
+    if (pause !== undefined) day = pause.to;
+    else if (beginsOn(window, day) && !includesDay(window.except, day)) return true;
+  }
+  return false;
+}
+
+/** True if the window is open at `instant` or at any later time. */
+export function opensAgain(window: Window, instant: number): boolean {
+  const wall = instant + offsetMs(window.zone, instant);
+  const day = Math.floor(wall / DAY_MS);
+  const minute = Math.floor((wall - day * DAY_MS) / MINUTE_MS);
+  if (openMinutes(window, day).some(({ to }) => minute < to)) return true;
+  return opensBetween(window, day + 1, Number.POSITIVE_INFINITY);
 }
 
 export function dayOfInstant(instant: number): number {
@@ -186,6 +210,11 @@ export function isTimeZone(name: string): boolean {
     if (error instanceof RangeError) return false;
     throw error;
   }
+}
+
+/** True for a valid name that stands for an offset and not for a place, such as `Etc/GMT+3` or `EST`, unless it says UTC. */
+export function isFixedOffset(name: string): boolean {
+  return /^(?:(?:Etc\/)?(?:GMT.*|Greenwich)|EST|MST|HST)$/i.test(name);
 }
 
 /** True if two valid names are spellings or aliases of one zone, such as `UTC` and `Etc/UTC`. */

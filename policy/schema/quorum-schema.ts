@@ -5,6 +5,9 @@ import { methodsWith } from '../../broker/proto/methods.ts';
 import { APPROVAL_METHODS } from '../quorum.ts';
 import { duration, id, keyPatterns, workloadPatterns } from './schema-parts.ts';
 
+/** As `spiffeId` or `bind`, this says that the author left the field empty on purpose. */
+export const NONE = 'none';
+
 export const MAX_APPROVERS = 1024;
 const MAX_GROUPS = 256;
 /** The most votes that an audit entry can cite. An approval that cannot be audited would stop the broker's startup. */
@@ -59,7 +62,7 @@ export const approver = z.strictObject({
     .max(2048)
     .optional()
     .describe(
-      'The SPIFFE ID with which the approver calls `Approvals`. The approver cannot approve requests from it.',
+      'The SPIFFE ID with which the approver calls `Approvals`. The approver cannot approve requests from it. `none` says that the person has no SPIFFE ID.',
     ),
   alsoRequestsAs: workloadPatterns
     .optional()
@@ -169,12 +172,13 @@ export const quorum = z
         '`act` approves exactly this request. `rule` is a standing grant for any request of this workload under the rule, limited by `uses` and `within`. `manifest` approves a checksum list, with one signature for each file (`sign-files`).',
       ),
     bind: z
-      .array(claimName)
-      .min(1)
-      .max(16)
+      .union(
+        [z.array(claimName).min(1).max(16), z.literal(NONE)],
+        'must be a list of 1 to 16 claims, or `none`',
+      )
       .optional()
       .describe(
-        'Recorded claims of the requester, such as `[repository, ref, sha, run_id]`. Approvers sign their values, and only requests with the same values can use the approval.',
+        'Recorded claims of the requester, such as `[repository, ref, sha, run_id]`. Approvers sign their values, and only requests with the same values can use the approval. `none` lets any CI run use a standing grant.',
       ),
     emergency: z
       .boolean()
@@ -201,6 +205,14 @@ export const lifecycleRule = z
       .describe(
         'The methods that need approval. `Admin.CreateKey` also covers every other method that creates key material, unless a rule names that method.',
       ),
+    'except-methods': z
+      .array(z.enum(LIFECYCLE_METHODS))
+      .min(1)
+      .max(LIFECYCLE_METHODS.length)
+      .optional()
+      .describe(
+        'The methods that this rule leaves without approval on purpose. A rule that guards new key material must list each method that no rule of its file guards.',
+      ),
     keys: keyPatterns.optional().describe('Key name patterns. Defaults to all keys.'),
     quorum: z.strictObject({ ...seats, within, wait, methods }).describe('The required approvals.'),
     description: z.string().max(1024).optional().describe('A free-text description.'),
@@ -210,3 +222,8 @@ export const lifecycleRule = z
 export type ApproverDocument = z.output<typeof approver>;
 export type GovernanceDocument = z.output<typeof governance>;
 export type LifecycleDocument = z.output<typeof lifecycleRule>;
+
+/** Returns the value as if `none` had been left out. */
+export function unlessNone<T>(value: T | typeof NONE): T | undefined {
+  return value === NONE ? undefined : (value as T);
+}

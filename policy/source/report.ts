@@ -59,7 +59,10 @@ export class Report {
     this.findings.push({ id, issue: this.#source.issueWithin(path, offset, message) });
   }
 
-  /** Each field has its own maximum, so that many unknown workloads cannot hide a warning about a quorum. */
+  /**
+   * Only for a mistake that can neither allow more than its author meant nor stop a rotation. Any other is a finding.
+   * Each field has its own maximum, so that many unknown workloads cannot hide a warning about a key.
+   */
   warn(path: YamlPath, message: string): void {
     const field = `${path[0]} ${path[2]}`;
     const earlier = this.#warningsByField.get(field) ?? 0;

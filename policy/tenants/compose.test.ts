@@ -1,5 +1,6 @@
 import { describe, expect, it } from 'vitest';
 import { ANNA, BEN, file, load, NOW, person, refusals, x } from '../../test/fakes/approvals/quorum-policy.ts';
+import { guardingOnly } from '../../test/fakes/policy/lifecycle-methods.ts';
 import { id, profileOf, ruleOf, tenant, withTenants } from '../../test/fakes/policy/tenant-policy.ts';
 import { compilePolicy } from '../decide/compile.ts';
 import { diffPolicies } from '../diff/diff.ts';
@@ -18,7 +19,13 @@ const shopRule = (more: object) => ({ rules: [ruleOf('shop', more)] });
 const lifecycle = (more: object) => ({
   ...people('shop.', ANNA),
   lifecycle: [
-    { id: 'shop.l', methods: ['Admin.RotateKey'], keys: ['shop/*'], quorum: quorum('shop.all'), ...more },
+    {
+      id: 'shop.l',
+      ...guardingOnly('Admin.RotateKey'),
+      keys: ['shop/*'],
+      quorum: quorum('shop.all'),
+      ...more,
+    },
   ],
 });
 

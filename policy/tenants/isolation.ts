@@ -13,7 +13,7 @@ import {
   patternCovers,
   patternsOverlap,
 } from '../rule/pattern.ts';
-import type { LifecycleDocument } from '../schema/quorum-schema.ts';
+import { type LifecycleDocument, NONE } from '../schema/quorum-schema.ts';
 import type { TenantFileDocument } from '../schema/schema.ts';
 import { TENANT_METHODS } from '../schema/vocabulary.ts';
 import type { Report } from '../source/report.ts';
@@ -173,7 +173,9 @@ function checkIdentities(file: TenantFileDocument, tenant: Tenant, report: Repor
   for (const [i, { rotation }] of file.keys.entries())
     among(workloads, '`workloads`', rotation?.confirmedBy ?? [], ['keys', i, 'rotation', 'confirmedBy']);
   for (const [i, { spiffeId, alsoRequestsAs = [] }] of file.approvers.entries()) {
-    if (spiffeId !== undefined) among(approvers, '`approvers`', [spiffeId], ['approvers', i, 'spiffeId']);
+    if (spiffeId !== undefined && spiffeId !== NONE) {
+      among(approvers, '`approvers`', [spiffeId], ['approvers', i, 'spiffeId']);
+    }
     const path = ['approvers', i, 'alsoRequestsAs'];
     among([...workloads, ...approvers, ...owners], 'identities', alsoRequestsAs, path);
   }

@@ -83,9 +83,9 @@ describe('loading', () => {
     expect(refusals(bytes)).toContain(message);
   });
 
-  it('warns of a named limit that no rule lists', () => {
+  it('refuses a named limit that no rule lists', () => {
     expect(warnings(policy(BOTH))).toEqual([]);
-    expect(warnings(policy([])).join()).toContain('the limit `shared` has no effect');
+    expect(refusals(policy([]))).toContain('the limit `shared` limits nothing: add `limits: [shared]`');
   });
 
   it.each([
@@ -103,7 +103,7 @@ it('stays valid under the edits of `workload add` and `workload remove`', () => 
   const text = formatYaml({ version: 1, rules: [BOTH[0]], limits: { shared: MONTH } });
   const added = setYamlValue(text, ['rules', 1], BOTH[1]);
   expect(load(Buffer.from(added)).limitUsers.get('shared')).toEqual(['a', 'b']);
-  expect(load(Buffer.from(removeYamlItem(text, 'rules', 0))).limitUsers.get('shared')).toEqual([]);
+  expect(load(Buffer.from(removeYamlItem(added, 'rules', 0))).limitUsers.get('shared')).toEqual(['b']);
 });
 
 describe('tenants', () => {

@@ -173,10 +173,6 @@ describe('policy check', () => {
     expect(errors({ ...PLAIN, when: `connection.peerAddress == "${HOME}"` })).toContain('without its quorum');
   });
 
-  it('says that a rule without networks makes a tied one needless', () => {
-    expect(warnings(TIED, PLAIN)).toContain('`tied` has no effect');
-  });
-
   const withCondition = (text: string) => {
     const when = text.replaceAll('$', 'connection.peerAddress');
     const checked = checkPolicy(file([{ ...PLAIN, when }]));

@@ -10,6 +10,7 @@ import { isAsStrong } from '../rule/identity-terms.ts';
 import { loadPatterns } from '../rule/load-patterns.ts';
 import { parseSpiffeIdPattern } from '../rule/pattern.ts';
 import { DEFAULT_LIMIT_UNIT, DEFAULT_QUORUM_USES, DEFAULT_SSH_TYPE } from '../schema/defaults.ts';
+import { unlessNone } from '../schema/quorum-schema.ts';
 import type { Report } from '../source/report.ts';
 import type { YamlPath } from '../source/source.ts';
 import { CONDITION } from './condition.ts';
@@ -259,7 +260,7 @@ export const RULE_FIELDS = {
             blind: turnedOff,
             presence: backTo('required'),
             covers: backTo('act'),
-            bind: more,
+            bind: (old, next) => more(unlessNone(old), unlessNone(next)),
             emergency: withDefault(false, unchanged),
           }),
         ),

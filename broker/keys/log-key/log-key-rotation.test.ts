@@ -4,6 +4,7 @@ import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
 import { AuditLogFixture, draftOf, ORIGIN } from '../../../test/fakes/audit/audit-log-fixture.ts';
 import { RotatingFixture } from '../../../test/fakes/key-use/rotating-fixture.ts';
 import { expectAlarm } from '../../../test/fakes/monitoring/alarms.ts';
+import { guardingOnlyYaml } from '../../../test/fakes/policy/lifecycle-methods.ts';
 import { AuditError, type AuditLog } from '../../audit/entry/entry.ts';
 import type { Sequencer } from '../../audit/sequencer.ts';
 import { hasSignatureLineFor } from '../../audit/tlog/key-list.ts';
@@ -317,7 +318,7 @@ it.each(['RotateLogKey', 'RotateKey', 'ActivateKeyVersion'])(
     fixture.policyIs(`
 approvers: [{ id: bob, keys: [{ method: sshsig, publicKey: "ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIAEBAQEBAQEBAQEBAQEBAQEBAQEBAQEBAQEBAQEBAQEB" }] }]
 groups: { officers: [bob] }
-lifecycle: [{ id: agreed, methods: [Admin.${method}], quorum: { approvals: 1, of: officers, within: 1h } }]`);
+lifecycle: [{ id: agreed, ${guardingOnlyYaml([`Admin.${method}`])}, quorum: { approvals: 1, of: officers, within: 1h } }]`);
     await expect(rotate()).rejects.toMatchObject({ reason: 'APPROVAL_REQUIRED' });
     fixture.people.approve(fixture.people.asked[0]);
     await expect(rotate({ token: 'one' })).rejects.toMatchObject({ reason: 'APPROVAL_REQUIRED' });

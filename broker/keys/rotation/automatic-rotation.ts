@@ -1,6 +1,7 @@
 /** Starts automatic key rotations when the policy's age or use limit is reached, within its rotation windows. */
 
 import { formatDuration } from '../../../policy/names/duration.ts';
+import { haveWindowsEnded } from '../../../policy/rule/rotation-windows.ts';
 import type { RotationSchedule__Output as RotationSchedule } from '../../proto/gen/lastmile/v1/RotationSchedule.ts';
 import { isSupersedable, type RotationRow } from '../../state/tables/rotation-rows.ts';
 import type { Rotations, RotationsOptions } from './key-rotation.ts';
@@ -31,10 +32,16 @@ function heldUntil(createdAt: number, restoredAt: number | undefined): number {
 export function rotationSchedule(
   key: string,
   current: RotationRow | undefined,
-  { catalog, terms, restoredAt }: Pick<RotationStepOptions, 'catalog' | 'terms' | 'restoredAt'>,
+  {
+    catalog,
+    clock,
+    terms,
+    restoredAt,
+  }: Pick<RotationStepOptions, 'catalog' | 'clock' | 'terms' | 'restoredAt'>,
 ): RotationSchedule {
   const entry = terms(key);
   const { everyMs, afterUses = 0, windows } = entry?.rotation ?? {};
+  const inUse = catalog.find(key, 0);
   const schedule = {
     policyEntry: entry?.id ?? '',
     every: everyMs === undefined ? '' : formatDuration(everyMs),
@@ -42,9 +49,9 @@ export function rotationSchedule(
     windows: windows?.text ?? '',
     dueAt: '',
     awaitsRotation: current !== undefined && isInTheWay(current),
+    windowsEnded: haveWindowsEnded(entry?.rotation, inUse?.createdAt, clock.now()),
   };
-  const inUse = catalog.find(key, 0);
-  if (everyMs === undefined || inUse === undefined) return schedule;
+  if (everyMs === undefined || inUse === undefined || schedule.windowsEnded) return schedule;
   const createdAt = Date.parse(inUse.createdAt);
   const dueAt = new Date(Math.max(createdAt + everyMs, heldUntil(createdAt, restoredAt)));
   // `toJSON` returns null for a period that ends beyond the range of dates.

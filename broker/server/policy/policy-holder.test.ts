@@ -3,7 +3,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
 import type { KnownNames } from '../../../policy/load/lint-rules.ts';
-import { ALICE, hashOf, UNGOVERNED } from '../../../test/fakes/approvals/governance-fixture.ts';
+import { ALICE, hashOf } from '../../../test/fakes/approvals/governance-fixture.ts';
 import { expectAlarm, expectRemedy } from '../../../test/fakes/monitoring/alarms.ts';
 import { FakePolicyLog } from '../../../test/fakes/policy/fake-policy-log.ts';
 import { flawedRule } from '../../../test/fakes/policy/findings.ts';
@@ -12,7 +12,7 @@ import { EDIT_ENTRY } from '../../audit/entry/policy-author.ts';
 import { StateStore } from '../../state/sqlite/database.ts';
 import { asPort } from '../../state/sqlite/port.ts';
 import { PolicyRows } from '../../state/tables/policy-rows.ts';
-import { idleRuleAlarms, outdatedPolicyAlarms } from '../status/policy-rules.ts';
+import { outdatedPolicyAlarms } from '../status/policy-rules.ts';
 import { MAX_SHOWN_FINDINGS } from './first-findings.ts';
 import { PolicyHistory } from './history.ts';
 import { type CompiledPolicy, compileActivePolicy, PolicyHolder } from './policy-holder.ts';
@@ -188,17 +188,6 @@ describe('the active policy', () => {
     await held.reload();
     expect(await held.ruleIssues()).toHaveLength(1);
     expect(await (await open()).ruleIssues()).toEqual([]);
-  });
-
-  it('warns about key management methods that a lifecycle rule leaves without an approval requirement', async () => {
-    const rule =
-      '{ id: new, methods: [Admin.CreateKey], quorum: { approvals: 1, of: security, within: 1d } }';
-    await writeFile(file, `${UNGOVERNED}lifecycle: [${rule}]\n`);
-    const held = await open({ knownKeys: ['k'] });
-    expect(await held.ruleIssues()).toMatchObject([
-      { message: expect.stringMatching(/`new` leaves .*DestroyKeyVersion unguarded/) },
-    ]);
-    await expectAlarm('rule-omits-methods', await idleRuleAlarms(held, file));
   });
 
   it('keeps the active policy and does not read a file over the size limit', async () => {

@@ -513,7 +513,7 @@ export class PolicyHolder {
     return describeCheck(loaded, options, omittedFindings);
   }
 
-  /** Warns of unguarded lifecycle methods, and of rules that match no key, which workloads cannot tell from a denial. */
+  /** Warns of rules that match no key, which workloads cannot tell from a denial. */
   async ruleIssues(): Promise<readonly SourceIssue[]> {
     const { now, knownWorkloads: _slow, ...names } = loadOptions(this.#options);
     if (names.knownKeys === undefined) return [];
@@ -528,7 +528,7 @@ export class PolicyHolder {
       before: undefined,
     });
     const { issues, warnings } = reading.loaded;
-    const rules = warnings.filter(({ path }) => /\.keys$|^lifecycle.*\.methods$/.test(path));
+    const rules = warnings.filter(({ path }) => path.endsWith('.keys'));
     if (hash !== this.#policy.hash) return rules;
     if (issues.length === 0) this.#tolerated = toleratedBy(reading);
     this.#ruleIssues = { cacheKey, rules };

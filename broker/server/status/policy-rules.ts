@@ -12,11 +12,6 @@ import type { PolicyHolder } from '../policy/policy-holder.ts';
 
 const SHOWN_RULES = 8;
 
-const CORRECTIONS = {
-  'rule-matches-no-key': 'create the key, or correct or remove the entry',
-  'rule-omits-methods': 'add the missing methods',
-};
-
 /** Raises one alarm for each place that has findings, and one for those beyond the first. */
 export function outdatedPolicyAlarms({ first, count }: ToleratedFindings): Alarm[] {
   const places = Map.groupBy(first, ({ file, path }) => `${file} ${path}`);
@@ -101,23 +96,14 @@ export async function idleRuleAlarms(
     ];
     return [alarm('policy-unchecked', { summary, remedy })];
   }
+  if (issues.length === 0) return [];
   const command = lastmileLine`policy check --online ${file}`;
-  return [...Map.groupBy(issues, idOf)].map(([id, group]) => {
-    const about = [...new Set(group.map(({ path }) => path))];
-    const edits = about
-      .slice(0, SHOWN_RULES)
-      .map((path) => ({ setting: `policy:${path}`, note: CORRECTIONS[id] }));
-    return alarm(id, {
-      about,
-      summary: sentenceOf(group),
-      remedy: [{ command, note: 'find the lines' }, ...edits],
-    });
-  });
-}
-
-function idOf({ path }: SourceIssue): keyof typeof CORRECTIONS {
-  if (path.endsWith('.methods')) return 'rule-omits-methods';
-  return 'rule-matches-no-key';
+  const about = [...new Set(issues.map(({ path }) => path))];
+  const edits = about
+    .slice(0, SHOWN_RULES)
+    .map((path) => ({ setting: `policy:${path}`, note: 'create the key, or correct or remove the entry' }));
+  const remedy: Remedy = [{ command, note: 'find the lines' }, ...edits];
+  return [alarm('rule-matches-no-key', { about, summary: sentenceOf(issues), remedy })];
 }
 
 function sentenceOf(issues: readonly SourceIssue[]): string {

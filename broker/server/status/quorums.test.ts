@@ -2,6 +2,7 @@ import { expect, it } from 'vitest';
 import { compilePolicy } from '../../../policy/decide/compile.ts';
 import { GROUPS, policyOf, QUORUM, RULE } from '../../../test/fakes/approvals/quorum-policy.ts';
 import { commandsOf, expectAlarm } from '../../../test/fakes/monitoring/alarms.ts';
+import { guardingOnly } from '../../../test/fakes/policy/lifecycle-methods.ts';
 import { warningsOf } from '../../common/alarms/alarm.ts';
 import { quorumAlarms } from './quorums.ts';
 
@@ -13,7 +14,12 @@ const policy = compilePolicy(
       groups: { ...GROUPS, 'on-call': ['anna'] },
       governance: { approvals: 3, of: ['treasury', 'on-call'], within: '1d' },
       lifecycle: [
-        { id: 'new-keys', methods: ['Admin.CreateKey'], keys: ['**'], quorum: { ...QUORUM, approvals: 1 } },
+        {
+          id: 'new-keys',
+          ...guardingOnly('Admin.CreateKey'),
+          keys: ['**'],
+          quorum: { ...QUORUM, approvals: 1 },
+        },
       ],
     },
   ),

@@ -11,6 +11,21 @@ import { voidedTenantTerms } from './tenant-overlaps.ts';
 import { reopenedKeys } from './typed-keys.ts';
 
 const TABLE = {
+  'except-methods': {
+    neededBy: 'every member',
+    inPolicy: ({ lifecycle }) => lifecycle.some(({ exceptMethods }) => exceptMethods !== undefined),
+    rollback: 'stores nothing',
+  },
+  'spiffeId: none': {
+    neededBy: 'every member',
+    inPolicy: ({ approvers }) => approvers.some(({ hasNoSpiffeId }) => hasNoSpiffeId),
+    rollback: 'stores nothing',
+  },
+  'bind: none': {
+    neededBy: 'every member',
+    inPolicy: ({ rules }) => rules.some(({ bindsNothing }) => bindsNothing),
+    rollback: 'stores nothing',
+  },
   'except-operations': {
     neededBy: 'every member',
     inPolicy: ({ rules }) => rules.some(({ exceptOperations }) => exceptOperations !== undefined),

@@ -29,7 +29,12 @@ export const person = (id: string, key: string, more: object = {}): object => ({
   keys: [{ method: 'jws', publicKey: key }],
   ...more,
 });
-export const PEOPLE: readonly object[] = [person('anna', ANNA), person('ben', BEN), person('cleo', CLEO)];
+const UNNAMED = { spiffeId: 'none' };
+export const PEOPLE: readonly object[] = [
+  person('anna', ANNA, UNNAMED),
+  person('ben', BEN, UNNAMED),
+  person('cleo', CLEO, UNNAMED),
+];
 export const GROUPS = { treasury: ['anna', 'ben', 'cleo'] } as const;
 export const RULE = {
   id: 'settles',

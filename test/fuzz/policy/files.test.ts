@@ -11,6 +11,7 @@ import { loadPolicy } from '../../../policy/load/load.ts';
 import { parseSpiffeId, SpiffeIdError } from '../../../policy/names/spiffe-id.ts';
 import { PatternError, parseKeyPattern, parseSpiffeIdPattern } from '../../../policy/rule/pattern.ts';
 import type { SourceIssue } from '../../../policy/source/source-issue.ts';
+import { guardingOnlyYaml } from '../../fakes/policy/lifecycle-methods.ts';
 import { runsOf } from '../../fakes/runner/property-runs.ts';
 
 const POLICY = `version: 1
@@ -57,7 +58,7 @@ approvers:
   - { id: c, keys: [{ method: webauthn, credentialId: AQID, publicKey: pAEBAycgBiFYIPHF-NVmlxdGlUWzqTlPlLnthCxQrwsUT72WdQWQ8JX5 }], alsoRequestsAs: ["spiffe://example.org/c/**"] }
 groups: { people: [a, b, c] }
 governance: { approvals: 2, of: people, within: 1d }
-lifecycle: [{ id: keys, methods: [Admin.CreateKey], keys: ["q/**"], quorum: { approvals: 1, of: people, within: 1h } }]
+lifecycle: [{ id: keys, ${guardingOnlyYaml(['Admin.CreateKey'])}, keys: ["q/**"], quorum: { approvals: 1, of: people, within: 1h } }]
 `;
 const CONFIG = `version: 1
 profile: development

@@ -7,6 +7,7 @@ import { type RunningInstance, startInstance } from '../../fakes/instance/instan
 import { PAYMENTS } from '../../fakes/instance/instance-clients.ts';
 import { makePerson } from '../../fakes/instance/instance-people.ts';
 import { endPolicyWith } from '../../fakes/instance/instance-policy.ts';
+import { guardingOnlyYaml } from '../../fakes/policy/lifecycle-methods.ts';
 
 const PYTHON_VERIFIER = join(import.meta.dirname, '../../../deploy/examples/python/verify_bundle.py');
 let instance: RunningInstance;
@@ -29,7 +30,7 @@ async function prepare(directory: string) {
     `  - { id: soon, workloads: ["${PAYMENTS}"], keys: [r/soon], operations: [sign], quorum: ${quorum('1s')} }
   - { id: later, workloads: ["${PAYMENTS}"], keys: [r/later], operations: [sign], quorum: ${quorum('1h')} }
 lifecycle:
-  - { id: new-keys, methods: [Admin.CreateKey], keys: [r/guarded], quorum: ${quorum('1h')} }
+  - { id: new-keys, ${guardingOnlyYaml(['Admin.CreateKey'])}, keys: [r/guarded], quorum: ${quorum('1h')} }
 governance: ${quorum('1s')}
 groups: { ciso: [cy], engineering: [eve, ed] }
 approvers:

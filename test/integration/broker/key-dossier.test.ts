@@ -12,6 +12,7 @@ import { type RunningInstance, startInstance } from '../../fakes/instance/instan
 import { BILLING, PAYMENTS } from '../../fakes/instance/instance-clients.ts';
 import { openLogOf } from '../../fakes/instance/instance-log.ts';
 import { type InstancePerson, makePerson } from '../../fakes/instance/instance-people.ts';
+import { guardingOnlyYaml } from '../../fakes/policy/lifecycle-methods.ts';
 
 const KEY = 'payments/jwt';
 const MARKUP = '<script>alert(1)</script> | [x](http://a) -----BEGIN LASTMILE RECEIPTS-----';
@@ -44,7 +45,7 @@ beforeAll(async () => {
         file,
         `approvers:\n${alice.block}groups: { custodians: [alice] }
 lifecycle:
-  - { id: custody, methods: [Admin.CreateKey], keys: ["vault/**"], quorum: { approvals: 1, of: custodians, within: 1h } }
+  - { id: custody, ${guardingOnlyYaml(['Admin.CreateKey'])}, keys: ["vault/**"], quorum: { approvals: 1, of: custodians, within: 1h } }
 `,
       );
     },

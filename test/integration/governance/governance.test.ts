@@ -14,6 +14,7 @@ import {
   OPERATOR,
   reject,
 } from '../../fakes/instance/instance-people.ts';
+import { guardingOnlyYaml } from '../../fakes/policy/lifecycle-methods.ts';
 
 /**
  * Tests policy governance on a real broker: two of three approvers, one of whom is the proposing operator. The tests
@@ -51,7 +52,7 @@ groups:
 governance: { approvals: 2, of: security, within: 1h, methods: [jws] }
 lifecycle:
   - id: vault-keys
-    methods: [Admin.CreateKey]
+    ${guardingOnlyYaml(['Admin.CreateKey'], '\n    ')}
     keys: ["vault/**"]
     quorum: { approvals: 1, of: security, within: 1h }
 `,

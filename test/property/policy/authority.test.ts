@@ -5,6 +5,7 @@ import * as fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 import { compilePolicy } from '../../../policy/decide/compile.ts';
 import type { DecisionInputs, PolicySet } from '../../../policy/decision.ts';
+import { guardingOnly } from '../../fakes/policy/lifecycle-methods.ts';
 
 const SETTLE = 'spiffe://example.org/ns/treasury/sa/settle';
 const KEY = 'treasury/settlement';
@@ -14,6 +15,7 @@ const newKey = (): string =>
 const KEYS = Array.from({ length: 8 }, newKey);
 const person = (id: string, i: number): Part => ({
   id,
+  spiffeId: 'none',
   keys: [{ method: 'jws', publicKey: KEYS[i] }],
 });
 
@@ -43,7 +45,7 @@ function base(): Document {
     lifecycle: [
       {
         id: 'makes-keys',
-        methods: ['Admin.CreateKey'],
+        ...guardingOnly('Admin.CreateKey'),
         quorum: { approvals: 1, of: 'others', within: '1d' },
       },
     ],

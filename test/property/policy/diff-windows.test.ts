@@ -75,7 +75,7 @@ function policyOf(windows, effect: string) {
   const calendars = Object.fromEntries(windows.map(({ except = ['01-01'] }, i) => [`c${i}`, except]));
   const free = { id: 'free', workloads: ['spiffe://example.org/w'], keys: ['k'], operations: ['sign'] };
   const rules = [{ ...free, id: 'timed', effect, windows: written }, ...(effect === 'deny' ? [free] : [])];
-  return readPolicyText(Buffer.from(JSON.stringify({ version: 1, calendars, rules })));
+  return readPolicyText(Buffer.from(JSON.stringify({ version: 1, calendars, rules })), { isInForce: true });
 }
 
 function arbitraryPair(zones: string[], dates: string[]) {

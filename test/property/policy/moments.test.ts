@@ -112,7 +112,7 @@ const questions = fc.array(question, { minLength: 1, maxLength: 12 });
 
 const bytes = (rules: readonly NaiveRule[]): Uint8Array =>
   new TextEncoder().encode(JSON.stringify({ version: 1, calendars: NAIVE_CALENDARS, rules }));
-// As a stored policy, whose rules may overlap without `alternatives`.
+// As a stored policy, whose rules may overlap and whose windows may never open.
 const compiled = (rules: readonly NaiveRule[]): PolicySet =>
   compilePolicy(bytes(rules), { hash: 'h', isInForce: true });
 const isAllowed = (set: PolicySet, asked: KeyUseQuery): boolean => set.decide(asked).effect === 'allow';

@@ -8,6 +8,7 @@ import { OPERATIONS } from '../../../policy/operations.ts';
 import { ROLE_METHODS } from '../../../policy/schema/vocabulary.ts';
 import { isProfileFor } from '../../../policy/tenant.ts';
 import { ANNA, BEN, CLEO, DAN, load, NOW, person } from '../../fakes/approvals/quorum-policy.ts';
+import { guardingOnly } from '../../fakes/policy/lifecycle-methods.ts';
 import { id, profileOf, ruleOf, withTenants } from '../../fakes/policy/tenant-policy.ts';
 
 /** Any policy file of the tenant `shop` must either be rejected or leave every decision outside `shop/` unchanged. */
@@ -23,7 +24,12 @@ const part = (name: string, dot: string, key: string) => ({
   certificateProfiles: [profileOf(`${dot}ca`)],
   keys: [{ id: `${dot}terms`, keys: [`${name}/k`], publish: { as: name } }],
   lifecycle: [
-    { id: `${dot}life`, methods: ['Admin.CreateKey'], keys: [`${name}/*`], quorum: quorum(`${dot}all`) },
+    {
+      id: `${dot}life`,
+      ...guardingOnly('Admin.CreateKey'),
+      keys: [`${name}/*`],
+      quorum: quorum(`${dot}all`),
+    },
   ],
   rules: [
     ruleOf(name, {
@@ -169,6 +175,7 @@ const shopFile = fc
         id: name('life'),
         keys,
         methods: fc.constant(['Admin.RotateKey']),
+        'except-methods': fc.constant(guardingOnly('Admin.RotateKey')['except-methods']),
         quorum: name('all').map(quorum),
       }),
     ),

@@ -19,6 +19,7 @@ import {
 } from '../../fakes/instance/instance-clients.ts';
 import { approve, type InstancePerson, makePerson, reject } from '../../fakes/instance/instance-people.ts';
 import { freePort } from '../../fakes/network/free-port.ts';
+import { guardingOnlyYaml } from '../../fakes/policy/lifecycle-methods.ts';
 import { enrol, openBrowser, type Visitor } from '../console/browser.ts';
 import { fieldsOf, overflowing, savePictures } from '../console/request-page.ts';
 
@@ -77,7 +78,7 @@ const policyText = (bobs: string, carols = '') => `
 lifecycle:
   - id: new-root-keys
     description: Root keys are created only in a key ceremony.
-    methods: [Admin.CreateKey]
+    ${guardingOnlyYaml(['Admin.CreateKey'], '\n    ')}
     keys: ["roots/*"]
     quorum: { approvals: 1, of: treasury, within: 1h }
 approvers:

@@ -8,6 +8,7 @@ import { dirname, join } from 'node:path';
 import { afterAll, beforeAll, expect, test } from 'vitest';
 import { Guide } from '../../fakes/commands/guide.ts';
 import { type RunningInstance, startInstance } from '../../fakes/instance/instance.ts';
+import { guardingOnlyYaml } from '../../fakes/policy/lifecycle-methods.ts';
 import { enrol, openBrowser, type Visitor } from '../console/browser.ts';
 import { overflowing, savePictures } from '../console/request-page.ts';
 
@@ -94,7 +95,9 @@ test('the walkthrough leads from the first-policy tutorial to a signature that a
 
 test('the CLI prints a working approval page link when a key creation or a policy change needs approval', async () => {
   const quorum = 'quorum: { approvals: 1, of: reviewers, within: 1h }';
-  policyWith(`lifecycle: [{ id: roots, methods: [Admin.CreateKey], keys: ["roots/*"], ${quorum} }]
+  const identified = read('policy.yaml').replace('  - id: "me"\n', '$&    spiffeId: none\n');
+  writeFileSync(join(instance.directory, 'policy.yaml'), identified);
+  policyWith(`lifecycle: [{ id: roots, ${guardingOnlyYaml(['Admin.CreateKey'])}, keys: ["roots/*"], ${quorum} }]
 governance: { approvals: 1, of: reviewers, within: 1h }\n`);
   expect(await guide.run('lastmile policy reload')).toMatchObject({ code: 0 });
   policyWith('# A change.\n', 'next.yaml');

@@ -3,6 +3,7 @@ import { requiredApprovalRules } from '../../../../policy/decide/rule-quorum.ts'
 import { People } from '../../../../test/fakes/approvals/approvers.ts';
 import { KeyUseFixture, policyOf } from '../../../../test/fakes/key-use/key-use-fixture.ts';
 import { ALICE, callAdmin, operatorServicesOf } from '../../../../test/fakes/key-use/operator-services.ts';
+import { guardingOnlyYaml } from '../../../../test/fakes/policy/lifecycle-methods.ts';
 import { Failure } from '../../../common/errors/failure.ts';
 import type { OperatorServices } from '../../operator-service.ts';
 
@@ -14,7 +15,7 @@ approvers:
 groups: { security: [anna] }
 lifecycle:
   - id: production-keys
-    methods: [Admin.CreateKey, Admin.ImportKey]
+    ${guardingOnlyYaml(['Admin.CreateKey', 'Admin.ImportKey'], '\n    ')}
     keys: ["app/**"]
     quorum: { approvals: 1, of: security, within: 1d }
 roles:
@@ -38,7 +39,9 @@ afterEach(() => fixture.close());
 const admin = (method: string, request: object) => callAdmin(services, method, request);
 
 it('an approval to resume a suspended key cannot re-enable decryption after the key is marked compromised', async () => {
-  fixture.policy = policyOf(POLICY.replace('Admin.ImportKey', 'Admin.ResumeKeyVersion'));
+  fixture.policy = policyOf(
+    POLICY.replace(/methods: .*\n.*except-methods.*/, 'methods: [Admin.ResumeKeyVersion]'),
+  );
   const key = await fixture.create('app/box', 'A256GCM');
   const asked = { key: key.name, version: 1, reason: 'ticket 4711' };
   await fixture.catalog.changeStates([key], 'suspended');
@@ -177,7 +180,7 @@ describe('key lifecycle approvals', () => {
   it('denies RotateKey if preparing and activating a version have different approval rules, unless a rule names RotateKey', async () => {
     const lifecycle = (methods: string): string => `
   - id: ${methods.replace('.', '-')}
-    methods: [${methods}]
+    ${guardingOnlyYaml(methods.split(', '), '\n    ')}
     keys: ["app/**"]
     quorum: { approvals: 1, of: security, within: 1d }`;
     const steps = lifecycle('Admin.PrepareKeyVersion') + lifecycle('Admin.ActivateKeyVersion');
@@ -245,7 +248,7 @@ approvers:
     keys: [{ method: jws, publicKey: '{"kty":"OKP","crv":"Ed25519","x":"8cX41WaGXcaVRbp4OU-ue2sWEOvCxRPfvsVB1ZDwVlg"}' }]
 groups: { shop.all: [shop.ben] }
 lifecycle:
-  - { id: shop.own, methods: [Admin.RotateKey], keys: ["shop/**"], quorum: { approvals: 1, of: shop.all, within: 1d } }
+  - { id: shop.own, ${guardingOnlyYaml(['Admin.RotateKey'])}, keys: ["shop/**"], quorum: { approvals: 1, of: shop.all, within: 1d } }
 `;
     expect(rulesFor(text, 'Admin.RotateKey', 'shop/a')).toEqual(['production-keys']);
     expect(rulesFor(text, 'Admin.RotateKey', 'shop/b')).toEqual(['shop.own']);

@@ -10,6 +10,7 @@ import {
 } from '../../../../test/fakes/key-use/operator-services.ts';
 import { withoutUses } from '../../../../test/fakes/key-use/rotating-fixture.ts';
 import { scheduleClock } from '../../../../test/fakes/key-use/schedule-clock.ts';
+import { guardingOnlyYaml } from '../../../../test/fakes/policy/lifecycle-methods.ts';
 import type { FakeToken } from '../../../../test/fakes/tokens/fake-token.ts';
 import { Failure } from '../../../common/errors/failure.ts';
 import { catalogEntryOf } from '../../../keys/key-catalog.ts';
@@ -75,7 +76,7 @@ approvers:
   - id: anna
     keys: [{ method: jws, publicKey: '{"kty":"OKP","crv":"Ed25519","x":"11qYAYKxCrfVS_7TyWQHOg7hcvPapiMlrwIaaPcHURo"}' }]
 groups: { security: [anna] }
-lifecycle: [{ id: all, methods: [${method}], quorum: { approvals: 1, of: security, within: 1d } }]
+lifecycle: [{ id: all, ${guardingOnlyYaml([method])}, quorum: { approvals: 1, of: security, within: 1d } }]
 `);
 }
 

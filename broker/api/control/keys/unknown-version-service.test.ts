@@ -8,6 +8,7 @@ import {
   OPERATORS_POLICY,
   operatorServicesOf,
 } from '../../../../test/fakes/key-use/operator-services.ts';
+import { guardingOnlyYaml } from '../../../../test/fakes/policy/lifecycle-methods.ts';
 import type { LogQueries } from '../../../audit/query/queries.ts';
 import type { KeyVersion } from '../../../keys/key-catalog.ts';
 import { UnknownVersions } from '../../../keys/unknown/unknown-versions.ts';
@@ -75,7 +76,7 @@ approvers:
   - id: anna
     keys: [{ method: jws, publicKey: '{"kty":"OKP","crv":"Ed25519","x":"11qYAYKxCrfVS_7TyWQHOg7hcvPapiMlrwIaaPcHURo"}' }]
 groups: { security: [anna] }
-lifecycle: [{ id: all, methods: [Admin.${method}], quorum: { approvals: 1, of: security, within: 1d } }]
+lifecycle: [{ id: all, ${guardingOnlyYaml([`Admin.${method}`])}, quorum: { approvals: 1, of: security, within: 1d } }]
 `);
 }
 

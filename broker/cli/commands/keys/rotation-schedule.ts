@@ -17,7 +17,10 @@ export function scheduleText(key: string, schedule: Schedule): string {
   ]);
 }
 
-function nextText(key: string, { dueAt, windows, awaitsRotation }: Schedule): string {
+function nextText(key: string, { dueAt, windows, windowsEnded, awaitsRotation }: Schedule): string {
+  if (windowsEnded) {
+    return 'never, because no window opens once the key is due: add later dates to `rotation.windows`';
+  }
   const conditions: string[] = [];
   if (dueAt !== '') conditions.push(windows === '' ? dueAt : `in the first window from ${dueAt}`);
   if (awaitsRotation) conditions.push(`once the current one ends (${lastmile`keys rotation show ${key}`})`);

@@ -80,8 +80,11 @@ async function configuredOptions(context: CliContext, file: string | undefined):
   if (file === undefined) return {};
   const { MAX_CONFIG_BYTES, parseConfig } = await import('../../../server/config/config.ts');
   const bytes = await readFileBytes(context, file, MAX_CONFIG_BYTES);
-  const { administrators, trustDomain, peopleCa } = parseConfig(bytes, { file: resolve(context.cwd, file) });
-  return { administrators, trustDomain, peoplePrefix: peopleCa?.prefix };
+  const { administrators, trustDomain, trustDomains, peopleCa } = parseConfig(bytes, {
+    file: resolve(context.cwd, file),
+  });
+  const served = [trustDomain, ...trustDomains.map(({ name }) => name)];
+  return { administrators, trustDomains: served, peoplePrefix: peopleCa?.prefix };
 }
 
 async function checkOffline(bytes: Buffer, file: string, options: PolicyOptions): Promise<PolicyCheck> {

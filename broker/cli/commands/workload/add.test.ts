@@ -267,3 +267,15 @@ it('removal reports a change only while the workload has a rule', async () => {
   activate({ ...RULE, id: 'workload.payments.a.b' });
   expect(await changed()).toBe(true);
 });
+
+it('removes a named limit with the last rule that lists it, and keeps one that another rule lists', async () => {
+  const limit = '{ max: 5, per: 1h, by: key }';
+  const rules = [
+    { ...RULE, operations: ['sign'], limits: ['own', 'shared'] },
+    { ...RULE, id: 'other', workloads: [`${APP}-2`], operations: ['sign'], limits: ['shared'] },
+  ];
+  const listed = rules.map((rule) => `  - ${JSON.stringify(rule)}\n`).join('');
+  writeFileSync(POLICY, `version: 1\nlimits:\n  own: ${limit}\n  shared: ${limit}\nrules:\n${listed}`);
+  cli.answersPolicy(readFileSync(POLICY));
+  expect(await run('workload remove app --dry-run')).toMatchObject({ code: 0 });
+});

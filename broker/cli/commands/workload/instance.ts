@@ -56,6 +56,7 @@ type Rule = CallerTerms & {
   readonly operations: readonly string[];
   readonly networks?: readonly string[];
   readonly alternatives?: readonly string[];
+  readonly limits?: readonly unknown[];
 };
 
 export interface Instance extends Deployment {

@@ -2,7 +2,7 @@
 
 import { compileLoadedPolicy } from '../../../../policy/decide/compile.ts';
 import { withoutAlternatives } from '../../../../policy/rule/alternatives.ts';
-import { removeYamlItem } from '../../../../policy/source/edit.ts';
+import { removeYamlItem, removeYamlValues } from '../../../../policy/source/edit.ts';
 import type { ControlClient } from '../../../client/control-client.ts';
 import { lastmile } from '../../../common/command-hint.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
@@ -33,10 +33,7 @@ export async function removeWorkload(
     throw new CliError(EXIT.failed, `the rule ${shared.id} now covers other workloads too: edit it by hand`);
   const rules = own.map(({ id }) => id);
   const change = await planPolicy(instance, (text) =>
-    own.reduceRight(
-      (rest, rule) => removeYamlItem(rest, 'rules', instance.rules.indexOf(rule)),
-      withoutAlternatives(text, instance.rules, rules),
-    ),
+    withoutRules(withoutAlternatives(text, instance.rules, rules), instance, own),
   );
   const remainingRules = compileLoadedPolicy(change.loaded, '')
     .ownRules(spiffeId, { now: 0, clockDoubtMs: 0, evidence: [] })
@@ -105,4 +102,19 @@ function pendingEvent(proposal: Proposal | undefined): string {
 function pendingText(proposal: Proposal | undefined, steps: ReadonlySet<string>): string {
   const text = proposal ? proposalText(proposal) : stepsText(steps);
   return text && `\n${text}`;
+}
+
+/** Also removes the named limits that only these rules list, because the loader refuses a limit without a rule. */
+function withoutRules(text: string, { rules, platform }: Instance, removed: Instance['rules']): string {
+  const listedBy = (some: Instance['rules']) => new Set(some.flatMap(({ limits = [] }) => limits));
+  const unused = listedBy(removed).difference(listedBy(rules.filter((rule) => !removed.includes(rule))));
+  const gone = Object.keys(platform['limits'] ?? {}).filter((name) => unused.has(name));
+  const rest = removed.reduceRight(
+    (edited, rule) => removeYamlItem(edited, 'rules', rules.indexOf(rule)),
+    text,
+  );
+  return removeYamlValues(
+    rest,
+    gone.map((name) => ['limits', name]),
+  );
 }

@@ -82,6 +82,18 @@ it('names the alternatives of a rule with limits', () => {
   });
 });
 
+it('fails `rotation-schedule` if no window opens once the key is due', () => {
+  const failedWith = (days) =>
+    notPassed(
+      reportAfter(({ policy, version }) => {
+        version.createdAt = daysFromNow(0);
+        policy.keys[0].rotation.windows = [{ zone: 'UTC', dates: [daysFromNow(days).slice(0, 10)] }];
+      }),
+    ).map(({ check }) => check);
+  expect(failedWith(300)).toEqual(['rotation-schedule']);
+  expect(failedWith(400)).toEqual([]);
+});
+
 const WEAKENINGS = {
   governance: ({ policy }) => delete policy.governance,
   'destruction-approval': ({ policy }) => delete policy.lifecycle,

@@ -4,6 +4,7 @@ import type { LoadedRule } from '../../../../policy/load/load-rule.ts';
 import { isReservedKeyName } from '../../../../policy/names/key-name.ts';
 import { isPoolKeyName } from '../../../../policy/names/pool-key-name.ts';
 import { describeAlternatives } from '../../../../policy/rule/alternatives.ts';
+import { haveWindowsEnded } from '../../../../policy/rule/rotation-windows.ts';
 import { isForEmergencies } from '../../../../policy/terms/emergency.ts';
 import { acceptedGapId } from '../../../audit/query/log-start.ts';
 import type { AlarmId } from '../../../common/alarms/kinds/table.ts';
@@ -183,10 +184,15 @@ export const CHECKS: Readonly<Record<string, Check>> = {
     }
     return !history.isYoung && `it allowed nothing in the last ${UNUSED_DAYS} days`;
   }),
-  'rotation-schedule': eachKey((key, _, { policy }) => {
+  'rotation-schedule': eachKey((key, versions, { policy, now }) => {
     // Its program rolls over by claiming another key.
     if (isPoolKeyName(key)) return false;
-    const { everyMs, afterUses } = policy?.keyTerms(key)?.rotation ?? {};
+    const rotation = policy?.keyTerms(key)?.rotation;
+    const current = versions.findLast((one) => stateOf(one) === 'active');
+    if (haveWindowsEnded(rotation, current?.createdAt, now)) {
+      return 'none of its `rotation.windows` opens once it is due';
+    }
+    const { everyMs, afterUses } = rotation ?? {};
     return (
       policy &&
       (everyMs ?? afterUses) === undefined &&

@@ -387,6 +387,7 @@ const IRRELEVANT = {
       (part) => `${part}.id`,
     ),
   ],
+  'only declares an intent': ['lifecycle.except-methods', 'rules.except-operations'],
   'only causes warnings': ['keys.publish.verifiers.audience', 'keys.publish.verifiers.algorithms'],
   'a request can override it': ['certificateProfiles.validity.default'],
 };

@@ -19,7 +19,8 @@ const REMEDIES: Readonly<Record<string, Remedy>> = {
   'bearer-tokens': 'set `evidence: { bearer: false }` in the rule',
   'rule-limit': 'give the rule `limits` or a `quorum`',
   'dry-run': 'remove `mode: observe` from the rule',
-  'rotation-schedule': "set `rotation.every` or `rotation.afterUses` in the policy's `keys`",
+  'rotation-schedule':
+    "set `rotation.every` or `rotation.afterUses` in the policy's `keys`, with future dates in any `rotation.windows`",
   'rotation-overdue': (key) => advice`run ${suggest(lastmileLine`keys rotate ${key} --reason '…'`)}`,
   replicas: advice`repair the token that ${suggest(lastmileLine`tokens status`)} names, or rotate the key onto two tokens`,
   'software-token': 'rotate the key onto hardware tokens',

@@ -57,12 +57,6 @@ export const POLICY_ALARMS = {
     cause: 'An entry of the policy matches no existing key.',
     ends: 'Create the key, or correct or remove the entry.',
   },
-  'rule-omits-methods': {
-    severity: 'warning',
-    about: 'places in the policy',
-    cause: 'A `lifecycle` rule can be bypassed with methods that it does not name.',
-    ends: 'Add those methods to the rule.',
-  },
   'rule-observing': {
     severity: 'info',
     about: 'rules',

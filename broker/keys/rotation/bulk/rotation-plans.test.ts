@@ -1,6 +1,7 @@
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
 import { RotatingFixture } from '../../../../test/fakes/key-use/rotating-fixture.ts';
 import { commandsOf, expectAlarm, expectRemedy } from '../../../../test/fakes/monitoring/alarms.ts';
+import { guardingOnlyYaml } from '../../../../test/fakes/policy/lifecycle-methods.ts';
 import { AuditError } from '../../../audit/entry/entry.ts';
 import { warningsOf } from '../../../common/alarms/alarm.ts';
 import type { StartRotationPlanResponse__Output as Started } from '../../../proto/gen/lastmile/v1/StartRotationPlanResponse.ts';
@@ -349,7 +350,7 @@ approvers:
   - id: anna
     keys: [{ method: jws, publicKey: '{"kty":"OKP","crv":"Ed25519","x":"11qYAYKxCrfVS_7TyWQHOg7hcvPapiMlrwIaaPcHURo"}' }]
 groups: { security: [anna] }
-lifecycle: [{ id: guarded, methods: [Admin.${method}], keys: [app/b, app/c, more], quorum: { approvals: 1, of: security, within: 1d } }]
+lifecycle: [{ id: guarded, ${guardingOnlyYaml([`Admin.${method}`])}, keys: [app/b, app/c, more], quorum: { approvals: 1, of: security, within: 1d } }]
 `);
       await broker.keys.create('more', 'ES256');
       expect(await start('app/*')).toMatchObject({

@@ -291,7 +291,7 @@ export class Player {
     const { publicKey, passkey } = this.#keysNamed(keys);
     return {
       id,
-      spiffeId: isLinked ? LOGINS[holder] : undefined,
+      spiffeId: isLinked ? LOGINS[holder] : 'none',
       alsoRequestsAs: hasLaptop ? [laptopOf(holder)] : undefined,
       keys: [
         { method: 'jws', publicKey },

@@ -6,6 +6,7 @@ import { afterAll, beforeEach, describe, expect, it } from 'vitest';
 import { withTenantFile } from '../../../../../policy/tenants/parts.ts';
 import { CommandLine } from '../../../../../test/fakes/commands/command-line.ts';
 import { SMALLEST_CONFIG } from '../../../../../test/fakes/instance/smallest-config.ts';
+import { guardingOnly } from '../../../../../test/fakes/policy/lifecycle-methods.ts';
 import { fileStamp } from '../../../../common/fs/file-stamp.ts';
 import { parseConfig } from '../../../../server/config/config.ts';
 import { policyHash } from '../../../../server/policy/history.ts';
@@ -237,7 +238,7 @@ it('changes nothing if every remaining administrator would need their own vote',
   activate({
     approvers: [approver('op', { spiffeId: OPERATOR })],
     groups: { a: ['op'] },
-    lifecycle: [{ id: 'keys', methods: ['Admin.CreateKey'], quorum }],
+    lifecycle: [{ id: 'keys', ...guardingOnly('Admin.CreateKey'), quorum }],
   });
   expect(await remove('erin')).toMatchObject({ code: 1, out: expect.stringContaining('their own requests') });
   expect(freezes).toEqual([]);

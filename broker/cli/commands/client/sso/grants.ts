@@ -104,12 +104,8 @@ export async function planGrants(
         EXIT.failed,
         `the rule ${rule.id} exists with other terms: delete it, or omit its --role`,
       );
-    else if (!('certificate' in old)) {
-      const path = ['rules', instance.rules.indexOf(old), 'certificate'];
-      edits.push((text) => setYamlValue(text, path, rule.certificate));
-      added.rules = [...(added.rules ?? []), rule];
-    }
   }
+  edits.push(...profileEdits(instance, rules));
 
   const change = await planPolicy(instance, (text) => edits.reduce((edited, edit) => edit(edited), text));
   checkPeopleLimits(instance, change.content, trust);
@@ -118,6 +114,14 @@ export async function planGrants(
     .map(({ id }) => id)
     .filter((id) => id.startsWith('sso.') && !rules.some((rule) => rule.id === id));
   return { ...change, added, otherRules };
+}
+
+/** Names the profile in the rules that a release without that requirement wrote. */
+function profileEdits({ rules }: Instance, logins: readonly { readonly id: string }[]) {
+  return rules.flatMap((rule, i) => {
+    if ('certificate' in rule || !logins.some(({ id }) => id === rule.id)) return [];
+    return (text: string) => setYamlValue(text, ['rules', i, 'certificate'], { profiles: [PERSON_PROFILE] });
+  });
 }
 
 function personProfile({ prefix }: Trust, issuer: string) {

@@ -9,6 +9,7 @@ export interface RotationSchedule {
   'windows'?: (string);
   'dueAt'?: (string);
   'awaitsRotation'?: (boolean);
+  'windowsEnded'?: (boolean);
 }
 
 export interface RotationSchedule__Output {
@@ -18,4 +19,5 @@ export interface RotationSchedule__Output {
   'windows': (string);
   'dueAt': (string);
   'awaitsRotation': (boolean);
+  'windowsEnded': (boolean);
 }
