@@ -45,6 +45,7 @@ async function prepare(directory: string) {
     workloads: ["${github.spiffeId}"]
     keys: [billing/invoices]
     operations: [sign]
+    evidence: {issuer: [github]}
     quorum: {approvals: 1, of: release, within: 1h, uses: 5, blind: true, bind: [sha, run_id]}
 groups: {release: [anna, ben]}
 approvers:

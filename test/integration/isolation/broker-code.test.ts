@@ -179,7 +179,7 @@ describe.runIf(process.getuid?.() === 0)('the code that a production broker load
     const whileOff = onMainThread(broker.takeLoads());
     expectOnly([], whileOff);
     const [first] = whileOff;
-    await broker.setPolicy('certificateProfiles', PROFILES);
+    await broker.allowProfiles(PROFILES);
     expect(entriesOf(onMainThread(broker.takeLoads()))).toEqual(
       expect.arrayContaining(OPTIONAL.certificates.own),
     );

@@ -26,7 +26,7 @@ export const ALWAYS: BrokerCode = {
     // The workload listener derives the renewal CA's roots from the key catalog, without waiting.
     ...under(
       'broker/keyuse/certificates/issuance/',
-      'certificate-lint certificate-names certificate-profile der issuer ml-dsa subject-key tbs-certificate x509-algorithms',
+      'certificate-lint certificate-names certificate-profile common-name der issuer ml-dsa subject-key tbs-certificate x509-algorithms',
     ),
     ...under('broker/cli/', 'command-list program commands/serve input/dashed-files'),
     ...under('broker/cli/shared/', 'caveats common-options confirmations lazy local-tasks'),

@@ -148,11 +148,13 @@ const RULES = `
     workloads: ["${JOB}"]
     keys: [job/bound]
     operations: [sign]
+    evidence: { issuer: [github] }
     quorum: { approvals: 1, of: treasury, within: 7d, covers: rule, uses: 2, bind: [sha, run_id] }
   - id: listed
     workloads: ["${JOB}"]
     keys: [job/files]
     operations: [sign]
+    evidence: { issuer: [github] }
     quorum: { approvals: 1, of: treasury, within: 7d, covers: manifest }
   - id: job-data
     workloads: ["${JOB}"]

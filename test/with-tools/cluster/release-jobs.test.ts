@@ -36,7 +36,7 @@ beforeAll(async () => {
       const attestation = { ...attestationOf(directory, [github]), credential_lifetime: '5s' };
       await editYaml({ directory }, (yaml) => yaml.set('attestation', attestation));
       writeFileSync(join(directory, 'app'), 'app');
-      const rule = `workloads: ["${github.spiffeId}"], quorum: { approvals: 1, of: release, within: 1h, blind: true`;
+      const rule = `workloads: ["${github.spiffeId}"], evidence: { issuer: [github] }, quorum: { approvals: 1, of: release, within: 1h, blind: true`;
       await endPolicyWith(
         directory,
         `
