@@ -53,12 +53,14 @@ export function checkUnguardedMethods(
     const unguarded = LIFECYCLE_METHODS.filter(
       (method) => !exceptMethods.includes(method) && isUnguarded(method, rule, files.get(tenantOf(id)) ?? []),
     );
-    if (unguarded.length === 0) continue;
-    report.refuseIfNew(
-      ['unguarded-methods', id],
-      ['lifecycle', i, 'methods'],
-      `the lifecycle rule \`${id}\` leaves ${unguarded.join(', ')} unguarded: add them to \`methods\`, or to \`except-methods\` if they need no approval by this rule`,
-    );
+    // One finding for each method, so that a known one covers no other. Equal messages are listed once.
+    for (const method of unguarded) {
+      report.refuseIfNew(
+        ['unguarded-methods', id, method],
+        ['lifecycle', i, 'methods'],
+        `the lifecycle rule \`${id}\` leaves ${unguarded.join(', ')} unguarded: add them to \`methods\`, or to \`except-methods\` if they need no approval by this rule`,
+      );
+    }
   }
 }
 

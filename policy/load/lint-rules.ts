@@ -101,7 +101,7 @@ function checkEffect(rule: LoadedRule, findAllow: RuleSearch, { tenantOf, report
     : undefined;
   if (voiding !== undefined) {
     report.refuseIfNew(
-      ['void-terms', rule.id],
+      ['void-terms', rule.id, voiding.id],
       path,
       `${fact(voiding)}; remove those workloads, keys or operations from \`${voiding.id}\`, or delete \`${rule.id}\``,
     );
