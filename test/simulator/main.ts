@@ -5,6 +5,7 @@ import { enableCompileCache } from 'node:module';
 import { Command, InvalidArgumentError, Option } from 'commander';
 import { parsePoliciesInline } from './deployment/inline-policy.ts';
 import { installVirtualTime } from './deployment/virtual-time.ts';
+import { seedList } from './seed-list.ts';
 
 const USAGE_ERROR = 2;
 const INTERRUPTED = 130;
@@ -21,16 +22,6 @@ const { scriptOf } = await import('./seeds.ts');
 function minutes(text: string): number {
   if (Number(text) > 0) return Number(text);
   throw new InvalidArgumentError('Give a number above 0.');
-}
-
-function seedList(text: string): number[] {
-  return text.split(',').flatMap((range) => {
-    const [, first, last = first] = /^(\d{1,10})(?:-(\d{1,10}))?$/.exec(range) ?? [];
-    const length = last - first + 1;
-    if (!(length >= 1 && length <= 1e6))
-      throw new InvalidArgumentError('Give seeds or ranges, such as 7,20-29.');
-    return Array.from({ length }, (_, i) => Number(first) + i);
-  });
 }
 
 function scenarioList(text: string, earlier = []) {
