@@ -152,6 +152,20 @@ export const REGRESSIONS: Readonly<Record<string, string>> = {
 
 /** These reach RPCs and actions that the fixed seeds may miss. */
 export const RARE_PATHS: Readonly<Record<string, string>> = {
+  'neither an overlapping rule, a dry run nor an alternative lifts the terms of another rule':
+    '1 offer-overlap offer-overlap:0:1 try-dry-run try-dry-run:0:1 declare-alternative:0:1 spend-again repair',
+  'a cluster refuses an overlapping rule, and its dry run lifts no limit':
+    '2 offer-overlap:1 try-dry-run:1 declare-alternative spend-again:1 repair',
+  'budgets, rate limits and guards keep their counts through renames and a restart':
+    '1 spend-everything spend-again rename-rules spend-again name-limits restart spend-again ask-budgets repair',
+  'a cluster keeps its counts through renames and a failover':
+    '2 spend-everything spend-again name-limits:1 spend-again rename-rules failover repair spend-again:1 ask-budgets',
+  'a restored state keeps the counts of renamed rules':
+    '1 backup spend-everything spend-again rename-rules restore-state repair spend-again',
+  'a key signs no raw bytes after its typed rule is deleted, also with a restored state':
+    '1 backup delete-typed-rule sign-raw-bytes restart sign-raw-bytes restore-state repair sign-raw-bytes',
+  'no member signs raw bytes with a key that another has used for typed signing':
+    '2 delete-typed-rule:1 sign-raw-bytes add-member sign-raw-bytes',
   'each operation keeps to a budget, however its requests are retried':
     '2 shorten-memory retry-each-operation:0:0',
   'each operation keeps to a rate limit, however its requests are retried':

@@ -68,7 +68,13 @@ interface Backup extends Copy {
 export class World implements AsyncDisposable {
   readonly deployment: Deployment;
   readonly model = new Model(trueTime);
-  policy: PolicyChoices = { revision: 0, hasContractor: true, hasCheckout: true, governs: [] };
+  policy: PolicyChoices = {
+    revision: 0,
+    hasContractor: true,
+    hasCheckout: true,
+    hasStampRule: true,
+    governs: [],
+  };
   /** The last theft, with the reference and `order` of the freeze that answered it. */
   incident: { readonly since: number; readonly reference?: string; readonly order?: number } | undefined;
   /** The policy file as the operators first saved it. */

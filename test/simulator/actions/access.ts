@@ -24,7 +24,7 @@ export async function activePolicy(
   return { policyHash: response?.policyHash, text: response?.content.toString() };
 }
 
-async function isGoverned(world: World, host: Host): Promise<boolean> {
+export async function isGoverned(world: World, host: Host): Promise<boolean> {
   if (world.model.restrictions.stateOf('require governance') === 'lifted') return false;
   return (await activePolicy(world, host)).text?.includes('\ngovernance:') ?? true;
 }

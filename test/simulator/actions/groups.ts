@@ -7,6 +7,7 @@ import { DATABASE, PARTITIONS } from './database.ts';
 import { DESTRUCTION_DEADLINES, ROTATION_DEADLINES, WINDOW_DEADLINES } from './deadlines.ts';
 import { DEPARTURES } from './departures.ts';
 import { BACKUPS, SNAPSHOTS } from './disks.ts';
+import { POLICY_EDITS } from './edits.ts';
 import { GOVERNANCE, TENANT } from './governance.ts';
 import { INCIDENTS } from './incidents.ts';
 import { JWTS } from './jwts.ts';
@@ -39,7 +40,7 @@ export const GROUPS: readonly (readonly [share: number, groups: Record<string, A
     0.35,
     { APPROVALS: { ...APPROVALS, ...GRANTS }, ROTATIONS: { ...ROTATIONS, ...ROTATION_DEADLINES }, QUOTAS },
   ],
-  [0.3, { AGEING, CLOCKS, TOKENS, MEMBERS, SNAPSHOTS, WAITS, GOVERNANCE, INCIDENTS }],
+  [0.3, { AGEING, CLOCKS, TOKENS, MEMBERS, SNAPSHOTS, WAITS, GOVERNANCE, INCIDENTS, POLICY_EDITS }],
   [
     0.2,
     {

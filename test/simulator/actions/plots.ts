@@ -64,6 +64,7 @@ const SHOCK = [
   'add-member',
   'leave',
 ];
+const KEEP_COUNTS = ['rename-rules', 'name-limits'];
 const BUDGET = ['spend-daily', 'spend-lifetime', 'spend-quarterly'];
 
 /** Leaves an old version, restrictions and a scheduled destruction for later stages to change. */
@@ -268,6 +269,20 @@ export const PLOTS: readonly Plot[] = [
     'change-tenant',
     'remove-person',
   ]),
+  plot(
+    [1, 2],
+    ['rename-rules'],
+    'spend-everything',
+    KEEP_COUNTS,
+    'spend-again',
+    ['offer-overlap', 'try-dry-run', 'declare-alternative'],
+    'delete-typed-rule',
+    KEEP_COUNTS,
+    SHOCK,
+    'sign-raw-bytes',
+    'spend-again',
+    'ask-budgets',
+  ),
   plot([1], ['change-tenant'], 'change-tenant', 'sign-as-tenant', 'freeze-tenant-key', 'leave-tenant'),
   plot(
     [2],

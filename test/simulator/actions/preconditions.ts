@@ -120,6 +120,13 @@ export const PRECONDITIONS: Readonly<Record<string, Precondition>> = {
   'edit-policy-file': all(isHealthy, hasRestriction('require', 'governance')),
   'change-tenant': canWrite,
   'remove-person': canWrite,
+  'offer-overlap': isHealthy,
+  'declare-alternative': canWrite,
+  'rename-rules': canWrite,
+  'name-limits': canWrite,
+  'try-dry-run': isHealthy,
+  'delete-typed-rule': isHealthy,
+  'sign-raw-bytes': ({ model }) => model.uses.some(({ key }) => key === KEYS.stamp),
 
   steal: (world, host) => !isThiefFrozen(world, host),
   respond: all(hasIncident, (world, host) => !isThiefFrozen(world, host)),

@@ -13,7 +13,7 @@ const FIRST_COMMANDS = [
   'keys create lastmile/log --purpose sign --algorithm Ed25519 --token a',
   ...[KEYS.data, KEYS.vault].map((key) => `keys create ${key} --purpose encrypt --algorithm A256GCM`),
   `keys create ${KEYS.mac} --purpose mac --algorithm HS256`,
-  ...[KEYS.code, KEYS.jwt, KEYS.ca, KEYS.shop].map(
+  ...[KEYS.code, KEYS.jwt, KEYS.ca, KEYS.shop, KEYS.stamp].map(
     (key) => `keys create ${key} --purpose sign --algorithm ES256`,
   ),
   `keys pool fill ${POOL} --algorithm ES256 --size 3`,

@@ -18,6 +18,7 @@ import {
   OFFICE_HOURS,
   POOL,
   QUORUMS,
+  RENAMED,
   SECURITY_TEAM,
   VOTES_NEEDED,
   WAIT,
@@ -53,6 +54,16 @@ export interface PolicyChoices {
   readonly governs: readonly ('lifecycle' | 'governance')[];
   /** The PEM certificate of the CA's key, once it has one. */
   readonly issuer?: string;
+  /** True if `trial` may ask for approval once its budget is spent. */
+  readonly hasAlternative?: boolean;
+  readonly areRulesRenamed?: boolean;
+  readonly areLimitsNamed?: boolean;
+  /** True if a rule allows typed signing with `KEYS.stamp`. A wildcard rule always allows `sign` with it. */
+  readonly hasStampRule: boolean;
+  /** Adds a dry run without terms beside the workload's rule. */
+  readonly dryRun?: { readonly workload: string; readonly until: number };
+  /** Adds a signing rule without terms. */
+  readonly overlap?: { readonly workloads: string[]; readonly keys: string[] };
 }
 
 export const TENANT_MARKER = '--- # tenant shop\n';
@@ -110,6 +121,42 @@ function doesAnything(id: string, terms: object) {
     { id: `${id}-others`, workloads, keys, operations, ...terms },
     { id: `${id}-random`, workloads, operations: ['random'], ...terms },
   ];
+}
+
+/** The rules that `rename-rules` and `name-limits` change. Together they have each kind of count. */
+const EDITED = ['nightly', 'trial', 'quarterly', 'burst', 'bulk', 'ledger', 'validator'];
+
+/** Applies the edits of actions/edits.ts to the rules, and returns the limits that they have named. */
+function applyEdits(rules, choices: PolicyChoices): object {
+  const limits = {};
+  const ruleOf = (id: string) => rules.find((rule) => rule.id === id);
+  const trial = ruleOf('trial');
+  for (const rule of EDITED.map(ruleOf)) {
+    if (choices.areLimitsNamed && rule.limits !== undefined) {
+      [limits[`${rule.id}.limit`]] = rule.limits;
+      rule.limits = [`${rule.id}.limit`];
+    }
+    if (choices.areRulesRenamed) rule.id += RENAMED;
+  }
+  const signing = { keys: [KEYS.code], operations: ['sign'] };
+  const { hasAlternative, dryRun, overlap } = choices;
+  if (hasAlternative) {
+    const quorum = { approvals: VOTES_NEEDED, of: 'security', within: '1h' };
+    rules.push({
+      id: 'trial-approved',
+      workloads: trial.workloads,
+      ...signing,
+      quorum,
+      alternatives: [trial.id],
+    });
+    trial.alternatives = ['trial-approved'];
+  }
+  if (dryRun !== undefined) {
+    const until = new Date(dryRun.until).toISOString();
+    rules.push({ id: 'dry-run', workloads: [idOf(dryRun.workload)], ...signing, mode: 'observe', until });
+  }
+  if (overlap !== undefined) rules.push({ id: 'overlap', ...signing, ...overlap });
+  return limits;
 }
 
 export function policyText(choices: PolicyChoices): string {
@@ -202,6 +249,7 @@ export function policyText(choices: PolicyChoices): string {
     }),
     signs('leaked', { keys: [KEYS.data], operations: ['decrypt'] }),
     signs('packager', { quorum: { ...quorumOfTwo, covers: 'manifest' } }),
+    signs('stamper', { keys: ['stamps/*'] }),
     issues('issuer', {}),
     issues('wholesale', { limits: ['wholesale'] }),
     issues('ceremony', { limits: ['ceremony'], quorum: quorumOfTwo }),
@@ -212,6 +260,9 @@ export function policyText(choices: PolicyChoices): string {
     ...doesAnything('agent', { limits: ['agent'] }),
     ...doesAnything('user', { limits: ['user'], workloads: [idOf(DELEGATING_USER)] }),
   ];
+  if (choices.hasStampRule)
+    rules.push(signs('stamper', { id: 'stamps', keys: [KEYS.stamp], operations: ['sign-jwt'] }));
+  const editedLimits = applyEdits(rules, choices);
   // The contractor loses access either with its rule, or through a deny rule.
   const isDenied = !hasContractor && revision % 2 === 0;
   if (hasContractor || isDenied)
@@ -254,7 +305,7 @@ export function policyText(choices: PolicyChoices): string {
   const profiles = issuer === undefined ? ['root'] : ['root', 'leaf'];
   const policy = {
     version: 1,
-    limits: NAMED_LIMITS,
+    limits: { ...NAMED_LIMITS, ...editedLimits },
     rules: rules.map((rule) =>
       rule.operations.includes('sign-certificate') ? { ...rule, certificate: { profiles } } : rule,
     ),

@@ -126,7 +126,9 @@ export class Answer {
     if (this.#admitsStaleness()) return;
     const { uses, spends } = this.#model;
     for (const [name, max] of Object.entries(LIFETIME)) {
-      const used = Number(this.#result.answer.limits.find(({ limit }) => limit === name)?.used ?? 0);
+      const used = Number(
+        this.#result.answer.limits.find(({ limit }) => limit.split('.')[0] === name)?.used ?? 0,
+      );
       const spent = firstSuccesses(uses.filter(({ workload }) => workload === name));
       this.#checkCount(used, spent.slice(-max), Number.POSITIVE_INFINITY);
       spends.checkUsed(name, used, this.#where);

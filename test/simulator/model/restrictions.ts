@@ -1,6 +1,7 @@
 /** Check 3: no confirmed restriction or policy is lost silently. */
 
 import { hasSucceeded, type Use } from './outcome.ts';
+import { RENAMED } from './terms.ts';
 import type { Verdicts } from './verdicts.ts';
 
 /** `doubtful` follows a command whose outcome the operator was not told, or that not every member confirmed. */
@@ -137,6 +138,7 @@ function restrictionsOn({
     `freeze workload spiffe://example.org/${workload}`,
     `freeze key ${key}`,
     `freeze rule ${workload}`,
+    `freeze rule ${workload}${RENAMED}`,
     `remove ${workload}`,
   ];
   const onVersion = (version: unknown, verbs: string[]) => verbs.map((verb) => `${verb} ${key}@${version}`);

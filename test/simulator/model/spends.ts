@@ -97,7 +97,9 @@ export class Spends {
     if (use.file !== undefined && reason === 'POLICY_DENIED') return this.#mayHaveSigned(use);
     if (use.operation === 'claim-key' && reason === 'KEY_UNUSABLE') return this.#mayPoolBeEmpty();
     if (GUARDED.includes(use.workload)) return reason === 'POLICY_DENIED' && this.#isRepeated(use);
-    return reason === 'RATE_LIMITED' && this.#mayBeSpent(use);
+    // Once its budget is spent, `trial` is sent to the approvers of its alternative, if it has one.
+    const isDiverted = use.workload === 'trial' && reason === 'APPROVAL_REQUIRED';
+    return (reason === 'RATE_LIMITED' || isDiverted) && this.#mayBeSpent(use);
   }
 
   /** After a rejection or a withdrawal, the workload must pause before it asks again. */

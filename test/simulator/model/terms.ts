@@ -13,6 +13,7 @@ export const KEYS = {
   ca: 'app/ca',
   vault: 'app/vault',
   shop: 'shop/receipts',
+  stamp: 'stamps/one',
 };
 /** A `lifecycle` rule covers these, in the policies that have one. */
 export const GOVERNED_KEYS = [KEYS.data, KEYS.mac];
@@ -56,6 +57,9 @@ export const SHORT_RETENTION = 3 * MINUTE;
 export const LISTED_FILES = ['app.tar', 'app.deb', 'app.rpm'];
 /** The workloads with a `unique` and a `monotonic` guard. */
 export const GUARDED = ['ledger', 'validator'];
+
+/** The action `rename-rules` adds this to the ids of some rules. `name-limits` names each limit `WORKLOAD.limit`. */
+export const RENAMED = '.renamed';
 
 export interface Quorum {
   /** Everybody in one of these lists must vote. */
