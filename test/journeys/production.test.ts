@@ -15,6 +15,7 @@ import { eventually, type Site, spiffeId } from './harness/site.ts';
 import { softHsmToken, vendorToken } from './harness/tokens.ts';
 import { singleSignOn } from './production/login.ts';
 import { installGlobally } from './production/package.ts';
+import { addReadmeRule, WORKLOAD_ADD } from './production/readme.ts';
 import { createHost, DOMAIN, followTutorial, openTutorial } from './production/tutorial.ts';
 
 const BROKER = '/etc/lastmile/svid/svid.pem';
@@ -43,6 +44,44 @@ it("follows the tutorial on Yubico's module, after trying a wrong PIN once", asy
 
   await followTutorial(site, token);
   expect(device.failedLogins).toBe(1);
+});
+
+it("refuses the README's rule beside that of its `workload add`, and then signs only with both votes", async () => {
+  const site = await createHost(bin);
+  onTestFinished(() => site.remove());
+  const tutorial = await openTutorial(site, softHsmToken(site, 'payments', 0));
+  await tutorial.next('2.');
+  await tutorial.next('3.');
+  await site.run(WORKLOAD_ADD);
+  await addReadmeRule(site);
+
+  const refused = await site.attempt('lastmile policy reload');
+  expect(refused.code).toBe(1);
+  for (const words of ['release-signing', 'workload.orders.orders.jwt', 'alternatives', 'remove'])
+    expect(refused.err).toContain(words);
+
+  site.editPolicy((policy) => {
+    policy.rules = policy.rules.filter(({ id }) => id !== 'workload.orders.orders.jwt');
+  });
+  await site.run('lastmile policy reload');
+  const sign = async () => {
+    const { code, err } = await site.as('orders').attempt(`${SIGN} --json`);
+    return code === 0 ? 'signed' : JSON.parse(err).error;
+  };
+  // Which of the two depends on the hour at which the test runs.
+  expect(await sign()).toMatchObject({
+    reason: expect.stringMatching(/^(APPROVAL_REQUIRED|POLICY_DENIED)$/),
+  });
+
+  site.editPolicy(({ rules }) => delete rules[0].windows);
+  await site.run('lastmile policy reload');
+  for (const approver of ['sam', 'eve']) {
+    const { reason, metadata } = await sign();
+    expect(reason).toBe('APPROVAL_REQUIRED');
+    await site.as(approver).run(`approvals approve ${metadata.approval} --ssh-key ${approver}.key --yes`);
+  }
+  expect(await sign()).toBe('signed');
+  expect(await sign()).toMatchObject({ reason: 'APPROVAL_REQUIRED' });
 });
 
 describe('on SoftHSM2', () => {

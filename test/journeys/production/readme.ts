@@ -1,0 +1,30 @@
+/** Reads the README's `workload add` and its rule, for a host that follows them. */
+
+import { readFileSync } from 'node:fs';
+import { parse } from 'yaml';
+import { blocksOf } from '../../fakes/commands/guide.ts';
+import { type Site, spiffeId } from '../harness/site.ts';
+
+const README = readFileSync(new URL('../../../README.md', import.meta.url), 'utf8');
+
+export const [WORKLOAD_ADD] = /^lastmile workload add orders .*/m.exec(README);
+
+/** Adds the README's rule for the workload `orders`, with one approver in each of its two teams. */
+export async function addReadmeRule(site: Site): Promise<void> {
+  const [rule] = parse(blocksOf(README).find(({ language }) => language === 'yaml').text);
+  const groups = { security: ['sam'], engineering: ['eve'] };
+  const approvers = [];
+  for (const id of Object.values(groups).flat()) {
+    await site.run(`lastmile client add ${id} --spiffe-id ${spiffeId(`human/${id}`)}`);
+    const publicKey = await site.run(`ssh-keygen -q -t ed25519 -N '' -f ${id}.key; cat ${id}.key.pub`);
+    approvers.push({
+      id,
+      spiffeId: spiffeId(`human/${id}`),
+      keys: [{ method: 'sshsig', publicKey: publicKey.trim() }],
+    });
+  }
+  site.editPolicy((policy) => {
+    Object.assign(policy, { groups, approvers });
+    policy.rules.push({ ...rule, workloads: [spiffeId('workload/orders')], keys: ['orders/jwt'] });
+  });
+}
