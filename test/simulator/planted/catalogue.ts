@@ -309,4 +309,12 @@ export const CATALOGUE: Readonly<Record<string, Bug>> = {
     scenario:
       '1 encrypt replace-version:0:9 wrong-clock:0:9 repair months-pass ask-outstanding months-pass ask-outstanding',
   },
+  'typed-signature-is-forgotten': {
+    check: 3,
+    harm: 'A key signs raw bytes once its rule for typed signing is deleted.',
+    file: 'broker/keyuse/steps/raw-signing.ts',
+    find: 'if (typedKeys.has(key)) return RAW_SIGNING_ENDED;',
+    replace: '',
+    scenario: '1 delete-typed-rule sign-raw-bytes',
+  },
 };
