@@ -50,8 +50,9 @@ export function readActivePolicy(bytes: Uint8Array, given: PolicyOptions): Activ
   const options = { ...given, isInForce: true };
   const composed = composePolicy(bytes, options, MAX_POLICY_BYTES);
   const text = policyTextOf(composed, options);
-  if (text.loaded.issues.length === 0 || options.evidenceSources === undefined)
+  if (text.loaded.issues.length === 0 || options.evidenceSources === undefined) {
     return { ...text, bytes, composed };
+  }
   // An issuer may have left lastmile.yaml since, and that error would hide every finding.
   return { ...policyTextOf(composed, { ...options, evidenceSources: undefined }), bytes, composed };
 }
