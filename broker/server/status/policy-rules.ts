@@ -19,7 +19,7 @@ export function outdatedPolicyAlarms({ first, count }: ToleratedFindings): Alarm
     const about = [...new Set(issues.map(placeOf))];
     return alarm('policy-outdated', {
       about,
-      summary: `in the active policy, which an older release accepted: ${issues.map(formatSourceIssue).join('; ')}`,
+      summary: `in the active policy: ${issues.map(formatSourceIssue).join('; ')}`,
       remedy: [{ setting: `policy:${about.join()}`, note: 'make that edit, and activate the policy' }],
     });
   });

@@ -43,7 +43,7 @@ export const POLICY_ALARMS = {
     severity: 'warning',
     about: 'places in the policy',
     cause:
-      'The active policy has an error that an older release accepted, and may allow more than it seems to.',
+      'The active policy has an error that an older release accepted, or its rotation windows have run out. It may allow more than it seems to.',
     ends: 'Make the edit that the alarm prints, and activate the policy.',
   },
   'policy-unchecked': {
