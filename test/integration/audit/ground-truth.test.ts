@@ -131,7 +131,6 @@ beforeAll(async () => {
             { keys: [LEGACY.key], operations: ['decrypt-raw'] },
             { keys: [MAC.key], operations: ['mac', 'verify-mac'] },
             { keys: ['truth/jwt', 'truth/dsse'], operations: ['sign-jwt', 'sign-dsse'] },
-            { keys: ['payments/ca'], operations: ['sign-certificate'], certificate: { profiles: ['root'] } },
             {
               keys: ['truth/ssh'],
               operations: ['sign-ssh-certificate'],
@@ -158,7 +157,16 @@ beforeAll(async () => {
     (await admin.admin('GetKey', { key: 'payments/ca' })).versions[0]!.publicKeyPem,
   );
   const profile = { ...webProfile(issuer, ''), crl: undefined };
-  await editYaml(instance, (yaml) => yaml.set('certificateProfiles', [profile]), 'policy.yaml');
+  await editYaml(
+    instance,
+    (yaml) => {
+      const rule = { id: 'issuing', workloads: [PAYMENTS, BILLING], keys: ['payments/ca'] };
+      const certificate = { profiles: [profile.id] };
+      yaml.set('certificateProfiles', [profile]);
+      yaml.addIn(['rules'], { ...rule, operations: ['sign-certificate'], certificate });
+    },
+    'policy.yaml',
+  );
   await admin.admin('ReloadPolicy', {});
   await issueSvid(instance, 'stolen', { spiffeId: PAYMENTS });
   credential = fingerprint(instance, 'stolen');
