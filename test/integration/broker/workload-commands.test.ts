@@ -251,13 +251,13 @@ describe('`workload add` with a JWT identity', () => {
       appending('rules', {
         id: 'all-ci',
         workloads: ['spiffe://example.org/github/**'],
-        keys: ['orders/jwt'],
+        keys: ['releases/app'],
         operations: ['sign'],
       }),
     );
     await refuse(
       'workload add b --key orders/jwt --allow sign --github b/c --owner-id 5 --repository-id 6',
-      'all-ci',
+      'the rule all-ci would grant access too',
     );
   });
 
