@@ -250,7 +250,8 @@ it('a member of this build obeys a finding that the older member activates, and 
   expect((await json(newer, 'status')).alarms).toContainEqual(
     expect.objectContaining({ id: 'policy-outdated', summary: expect.stringContaining('`from-older`') }),
   );
-  const { out, err } = await propose(newer, flawedRule('from-newer'));
+  const { code, out, err } = await propose(newer, flawedRule('from-newer'));
+  expect(code).not.toBe(0);
   expect(out + err).toContain('`from-newer` names no certificate profiles');
   expect(out + err).not.toContain('from-older');
   await activate(newer, soundRule('from-newer'));
