@@ -380,7 +380,6 @@ const IRRELEVANT = {
     'keys.owner',
     ...['roles', 'tenants', 'approvers', 'lifecycle', 'keys', 'rules'].map((part) => `${part}.description`),
   ],
-  'changes no decision': ['rules.except-operations'],
   'only names an item': [
     'approvers.keys.credentialId',
     ...['roles', 'tenants', 'approvers', 'lifecycle', 'keys', 'certificateProfiles'].map(
