@@ -175,9 +175,19 @@ describe("a tenant's terms", () => {
     expect(thrice(compile(limit(2), shop), query(), true)).toBe('allow allow deny');
   });
 
-  it("yield to the platform's approvers if the platform names the rule, but to nothing else", () => {
+  it("yield to the platform's approvers if both files declare it", () => {
+    const shop = [{ ...limit(1), alternatives: ['shop.more'] }, { id: 'shop.more' }];
+    const policy = compile({ ...VOTES, alternatives: ['shop.signs'] }, shop);
+    expect(thrice(policy)).toBe('allow pending pending');
+    expect(thrice(policy, query(), true)).toBe('allow allow allow');
+  });
+
+  it('hold if only the platform names the rule', () => {
     const alternatives = ['shop.signs'];
-    expect(thrice(compile({ ...VOTES, alternatives }, limit(1)))).toBe('allow pending pending');
+    const naming = { ...VOTES, alternatives };
+    expect(thrice(compile(naming, limit(1)), query(), true)).toBe('allow deny deny');
+    expect(thrice(compile(naming, AT_NIGHT), query(), true)).toBe('deny deny deny');
+    expect(compile(naming, OWN_VOTES).decide(query()).alternatives).toMatchObject([{ rule: 'shop.signs' }]);
     expect(thrice(compile({ ...limit(9), alternatives }, OWN_VOTES))).toBe('pending pending pending');
     expect(thrice(compile({ ...limit(9), alternatives }, limit(1)))).toBe('allow deny deny');
   });

@@ -41,17 +41,11 @@ export class Precedence {
     const order = this.compare(holder, rule);
     if (order === 0 || holder.alternatives?.includes(rule.id)) return false;
     if (this.#isLasting(holder, rule)) return false;
-    if (order < 0) return true;
-    return isOrdinary(rule) && !standsBeside(rule, holder);
+    return order < 0 || isOrdinary(rule);
   }
 
   #isLasting(a: RankedRule, b: RankedRule): boolean {
     if (this.#lasting === undefined || this.isOfTenant(a) === this.isOfTenant(b)) return false;
     return this.#lasting.has(a.id) || this.#lasting.has(b.id);
   }
-}
-
-/** A tenant cannot name the platform's rule, so approvers serve what exceeds an allowance that their rule names. */
-function standsBeside({ alternatives, dynamic }: RankedRule, { id }: RankedRule): boolean {
-  return dynamic?.quorum !== undefined && alternatives?.includes(id) === true;
 }

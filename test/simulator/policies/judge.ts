@@ -120,14 +120,7 @@ function exceptionOf(rule: Rule, serving: Rule): string | undefined {
   if (rule.alternatives.includes(serving.id))
     return rule.isTenants === serving.isTenants ? 'alternative' : "tenant's alternative";
   if (serving.isTenants && !rule.isTenants) return undefined;
-  if (isForEmergencies(serving)) return 'emergency';
-  return isListedByPlatform(rule, serving) ? "platform's alternative" : undefined;
-}
-
-/** A tenant cannot name the platform's rule, so the platform's `alternatives` also work the other way, within bounds. */
-function isListedByPlatform(rule: Rule, serving: Rule): boolean {
-  if (!rule.isTenants || serving.isTenants || !serving.alternatives.includes(rule.id)) return false;
-  return serving.quorum !== undefined || (rule.quorum === undefined && rule.guards.length === 0);
+  return isForEmergencies(serving) ? 'emergency' : undefined;
 }
 
 function mayServe(rule: Rule, result: Result): boolean {
