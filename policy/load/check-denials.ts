@@ -4,6 +4,7 @@ import { OPERATION_ALGORITHMS, type Operation } from '../operations.ts';
 import type { Report } from '../source/report.ts';
 import { isIdOf, type Tenant } from '../tenant.ts';
 import { algorithmsOf, type Loophole, loopholesOf } from './equivalent-operations.ts';
+import { excludedOperations } from './excluded-operations.ts';
 import type { LoadedRule } from './load-rule.ts';
 import { LoopholeSearch, type Opener } from './loophole-search.ts';
 
@@ -21,13 +22,23 @@ export function checkDenials(
 ): void {
   const files = Map.groupBy(rules, ({ id }) => tenants.find((tenant) => isIdOf(tenant, id)));
   for (const [tenant, own] of files) {
-    const search = new LoopholeSearch(own, tenant === undefined ? tenants : undefined, now);
+    const search = new LoopholeSearch(
+      own.map(withoutExcluded),
+      tenant === undefined ? tenants : undefined,
+      now,
+    );
     for (const rule of own) {
-      if (rule.effect !== 'deny' || rule.deniesAll) continue;
-      checkAlgorithms(rule, report);
+      if (rule.effect !== 'deny') continue;
+      if (!rule.deniesAll) checkAlgorithms(rule, report);
       checkLoopholes(rule, search, report);
     }
   }
+}
+
+function withoutExcluded(rule: LoadedRule): LoadedRule {
+  const excluded = excludedOperations(rule);
+  if (excluded.length === 0) return rule;
+  return { ...rule, operations: rule.operations.filter((operation) => !excluded.includes(operation)) };
 }
 
 function checkAlgorithms(rule: LoadedRule, report: Report): void {
@@ -43,12 +54,15 @@ function checkAlgorithms(rule: LoadedRule, report: Report): void {
 }
 
 /** Each opener is a finding of its own, so that no change can add one. They share a message, because one edit fixes all. */
-function checkLoopholes(rule: LoadedRule, search: LoopholeSearch, report: Report): void {
+function checkLoopholes(written: LoadedRule, search: LoopholeSearch, report: Report): void {
+  const rule = withoutExcluded(written);
   const loopholes = openLoopholes(rule, search);
   if (loopholes.length === 0) return;
   const causes = [...Map.groupBy(loopholes, ({ why }) => why).values()].map(describeCause);
   const open = [...new Set(loopholes.map(({ operation }) => operation))];
-  const message = `the rule \`${rule.id}\` ${causes.join('; it ')}: ${describeEdits(rule, open, search)}`;
+  const isInCondition = open.some((operation) => written.operations.includes(operation));
+  const edits = isInCondition ? describeConditionEdits(rule, open) : describeEdits(rule, open, search);
+  const message = `the rule \`${rule.id}\` ${causes.join('; it ')}: ${edits}`;
   for (const { operation, openers } of loopholes) {
     for (const { kind, id } of openers) {
       const opener = kind === 'rule' ? id : `${kind} ${id}`;
@@ -82,10 +96,18 @@ function describeOpener({ kind, id }: Opener): string {
   return kind === 'platform' ? 'the platform' : `the ${kind} \`${id}\``;
 }
 
+function exceptField({ exceptOperations = [] }: LoadedRule, more: readonly Operation[]): string {
+  return `\`except-operations: [${[...new Set([...exceptOperations, ...more])].join(', ')}]\``;
+}
+
+function describeConditionEdits(rule: LoadedRule, open: readonly Operation[]): string {
+  const names = open.map((operation) => `\`${operation}\``).join(', ');
+  const meant = `\`operations: [${rule.operations.join(', ')}]\` and ${exceptField(rule, open)}`;
+  return `add ${names} to the test of \`request.operation\` in \`when\`, or, if that is meant, write ${meant}`;
+}
+
 function describeEdits(rule: LoadedRule, open: readonly Operation[], search: LoopholeSearch): string {
-  const { exceptOperations = [] } = rule;
-  const except = (more: readonly Operation[]): string =>
-    `\`except-operations: [${[...new Set([...exceptOperations, ...more])].join(', ')}]\``;
+  const except = (more: readonly Operation[]): string => exceptField(rule, more);
   const operations = [...rule.operations, ...open];
   // The added operations have equivalents of their own, which the author did not set out to deny.
   const further = openLoopholes({ ...rule, operations }, search).map(({ operation }) => operation);
