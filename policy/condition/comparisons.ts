@@ -58,6 +58,12 @@ export function membership(item: string, list: string): string {
   return `${JSON.stringify(item)} in ${list}`;
 }
 
+/** Returns the field that the comparison requires to be absent, as `!has(field)` does. */
+export function absentField({ subject, literals }: Comparison): string | undefined {
+  if (!subject.startsWith('has(') || literals[0]?.value !== false) return undefined;
+  return subject.slice('has('.length, -1);
+}
+
 function expand(node: ASTNode, result: boolean): Alternatives {
   if (node.op === '!_') return expand(node.args, !result);
   if (node.op !== '&&' && node.op !== '||') return [[comparisonOf(node, result)]];
@@ -81,10 +87,17 @@ function comparisonOf(node: ASTNode, value: boolean): Comparison {
 /** Gives `a != b` the name of `a == b`. */
 function testName(node: ASTNode): string {
   if (node.op === '==' || node.op === '!=') return `==(${node.args.map(textOf).sort()})`;
-  if (node.op !== 'in') return fieldOf(node) ?? textOf(node);
+  if (node.op !== 'in') return fieldOf(node) ?? presenceName(node) ?? textOf(node);
   const item = literalOf(node.args[0]);
   const list = fieldOf(node.args[1]);
   return item?.type === 'string' && list !== undefined ? membership(String(item.value), list) : textOf(node);
+}
+
+function presenceName(node: ASTNode): string | undefined {
+  if (node.op !== 'call' || node.args[0] !== 'has') return undefined;
+  const [argument] = node.args[1];
+  const field = argument && fieldOf(argument);
+  return field === undefined ? undefined : `has(${field})`;
 }
 
 function relationOf(node: ASTNode): Relation | undefined {

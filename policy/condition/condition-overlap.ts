@@ -4,7 +4,13 @@
  */
 
 import type { Steps } from '../names/overlap.ts';
-import { type Alternatives, type Comparison, type Literal, UNUSED_CHARACTER } from './comparisons.ts';
+import {
+  type Alternatives,
+  absentField,
+  type Comparison,
+  type Literal,
+  UNUSED_CHARACTER,
+} from './comparisons.ts';
 
 const WHOLE_NUMBERS = /^(?:request\.(?:bytes|version)$|size\()/;
 
@@ -19,7 +25,7 @@ export function mayAllHold(
   chosen: readonly Comparison[] = [],
 ): boolean {
   const [first, ...rest] = conditions;
-  if (first === undefined) return isPossible(chosen);
+  if (first === undefined) return !readsAbsentField(chosen) && isPossible(chosen);
   return first.some((alternative) => {
     if (--steps.left < 0) return true;
     const all = [...chosen, ...alternative];
@@ -29,6 +35,14 @@ export function mayAllHold(
       if (!hasValue(subject, own, steps)) return false;
     }
     return mayAllHold(rest, steps, isPossible, all);
+  });
+}
+
+/** A comparison with an absent field is an error, which gives no result. */
+function readsAbsentField(comparisons: readonly Comparison[]): boolean {
+  return comparisons.some((one) => {
+    const field = absentField(one);
+    return field !== undefined && comparisons.some(({ subject }) => `${subject}.`.startsWith(`${field}.`));
   });
 }
 

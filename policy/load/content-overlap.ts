@@ -13,6 +13,8 @@ interface ContentList {
   readonly globs: Globs;
   /** The name under which a condition reads the value, if it is a single one. */
   readonly field?: string;
+  /** The name under which a condition reads the values, if they are a list. It is never empty. */
+  readonly listField?: string;
 }
 
 /** For each operation, the lists that all of its content must match. */
@@ -20,7 +22,7 @@ const REQUIRED: { readonly [name in Operation]?: (typed: TypedConstraints) => Co
   'sign-jwt': ({ jwt }) => [
     { globs: jwt?.issuers, field: 'request.jwt.iss' },
     { globs: jwt?.subjects, field: 'request.jwt.sub' },
-    { globs: jwt?.audiences },
+    { globs: jwt?.audiences, listField: 'request.jwt.aud' },
     { globs: jwt?.types, field: 'request.jwt.header.typ' },
   ],
   'sign-certificate': ({ certificate }) => [{ globs: certificate?.profiles, field: 'request.x509.profile' }],

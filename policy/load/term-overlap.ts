@@ -1,6 +1,12 @@
 /** Decides whether one request may match two rules. Only "no" is proven, and the loader's refusals rest on it. */
 
-import { type Alternatives, alternativesOf, type Comparison, fact } from '../condition/comparisons.ts';
+import {
+  type Alternatives,
+  alternativesOf,
+  type Comparison,
+  fact,
+  membership,
+} from '../condition/comparisons.ts';
 import { mayAllHold } from '../condition/condition-overlap.ts';
 import { namesMayFit, type Region, type Regions } from '../condition/name-overlap.ts';
 import { canonical } from '../names/canonical.ts';
@@ -105,6 +111,7 @@ export class TermOverlaps {
       this.alternativesOf(b, true),
       also,
       [factsOf(a, b, operation)],
+      ...listFactsOf(a, b, operation),
     ];
     const fits = (regions: Regions, more: readonly Alternatives[] = []): boolean =>
       mayAllHold([...conditions, ...more], steps, (all) => namesMayFit(all, regions, steps));
@@ -179,6 +186,18 @@ function factsOf(a: LoadedRule, b: LoadedRule, operation: Operation): Comparison
     }
   }
   return facts;
+}
+
+/** Returns a condition for each list of exact names, one of which the content must have. */
+function listFactsOf(a: LoadedRule, b: LoadedRule, operation: Operation): Alternatives[] {
+  const conditions = `${a.dynamic?.when} ${b.dynamic?.when}`;
+  return [a, b]
+    .flatMap((rule) => contentLists(rule, operation))
+    .flatMap(({ listField, globs }) => {
+      if (listField === undefined || !conditions.includes(listField)) return [];
+      if (globs === undefined || globs.some((glob) => glob.includes('*'))) return [];
+      return [globs.map((name) => [fact(membership(name, listField), 'in', [true])])];
+    });
 }
 
 function shareTime({ dynamic: a }: LoadedRule, { dynamic: b }: LoadedRule, now: number): boolean {
