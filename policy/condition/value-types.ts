@@ -9,7 +9,7 @@ export type TypeOf = (value: unknown) => string;
 export const STRING = 'a string';
 export const NUMBER = 'a number';
 export const BOOLEAN = 'a boolean';
-export const LIST = 'a list';
+const LIST = 'a list';
 export const MAP = 'a map';
 export const LIST_CLAIM = 'a list claim';
 

@@ -13,7 +13,7 @@ export interface Match {
   readonly allowance: Allowance;
 }
 
-export interface JointTerms {
+interface JointTerms {
   /** In the order of `Decision.alternatives`. */
   readonly matches: readonly Match[];
   /** Why matching rules could not be joined. */

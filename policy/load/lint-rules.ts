@@ -229,15 +229,10 @@ function describeLimit({ max, unit, perMs, calendar }: Limit): string {
 
 /** True if some request matches both rules. Exact, except that it ignores whether an algorithm suits the operation. */
 export function rulesOverlap(a: LoadedRule, b: LoadedRule): boolean {
-  if (!keyUsesOverlap(a, b)) return false;
-  return a.workloads.some((workload) => b.workloads.some((other) => patternsOverlap(workload, other)));
-}
-
-/** Like `rulesOverlap`, for any two callers. */
-export function keyUsesOverlap(a: LoadedRule, b: LoadedRule): boolean {
   if (!a.operations.some((operation) => b.operations.includes(operation))) return false;
   if (!algorithmsOverlap(a, b)) return false;
-  return a.keys.some((key) => b.keys.some((other) => patternsOverlap(key, other)));
+  if (!a.keys.some((key) => b.keys.some((other) => patternsOverlap(key, other)))) return false;
+  return a.workloads.some((workload) => b.workloads.some((other) => patternsOverlap(workload, other)));
 }
 
 function algorithmsOverlap({ algorithms: a }: LoadedRule, { algorithms: b }: LoadedRule): boolean {
