@@ -1,13 +1,18 @@
 import { expect, it } from 'vitest';
 import { addCapability } from '../../../test/fakes/cluster/example-capability.ts';
 import { UpgradeControl } from './control.ts';
+import { offeredFeatures } from './rollback.ts';
 
 /** The previous program does not exist, so a permitted rollback fails at the next check. */
 const PERMITTED = 'the previous build cannot be run';
 const USE = 'the previous build would ignore the mark';
 
-/** Returns what a rollback to a build with these features would be told. */
-async function rollBack(features: string[], data: object) {
+/** Read before any test adds a capability. */
+const REAL_FEATURES = offeredFeatures();
+
+/** Returns what a rollback to a build with these of the tests' capabilities would be told. */
+async function rollBack(added: string[], data: object) {
+  const features = [...REAL_FEATURES, ...added];
   const control = new UpgradeControl({ installed: 'new', program: 'new', log: () => undefined });
   control.markAsNewBroker({ id: '1', program: 'new', previous: 'absent', features }, '');
   control.storedData = { activePolicy: async () => undefined, ...data };

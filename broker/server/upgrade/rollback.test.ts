@@ -1,10 +1,12 @@
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { afterEach, beforeEach, expect, it } from 'vitest';
-import { STATE_SCHEMA } from '../../state/sqlite/database.ts';
+import { afterEach, beforeEach, expect, it, onTestFinished } from 'vitest';
+import { STATE_SCHEMA, StateStore } from '../../state/sqlite/database.ts';
+import { BudgetRows } from '../../state/tables/budget-rows.ts';
+import { historyRows } from '../../state/tables/count-history.ts';
 import { claimLogFormat } from './log-format.ts';
-import { rollbackBlocker } from './rollback.ts';
+import { RollbackTarget, rollbackBlocker } from './rollback.ts';
 
 let logDirectory: string;
 beforeEach(async () => {
@@ -34,3 +36,17 @@ it.each([STATE_SCHEMA, STATE_SCHEMA - 1])(
     );
   },
 );
+
+it('warns of a rollback to a build without capabilities only while a count is carried', async () => {
+  const store = new StateStore(':memory:');
+  onTestFinished(() => store.close());
+  const data = { store, catalog: { all: () => [] }, activePolicy: async () => undefined };
+  const warnings = () => new RollbackTarget({ features: [] }).problems('warns', data);
+  const carryUntil = (until: number) =>
+    new BudgetRows(store).raise(historyRows({ links: [{ to: 'new', from: 'old', until }], retired: [] }));
+  expect(await warnings()).toEqual([]);
+  carryUntil(1);
+  expect(await warnings()).toEqual([]);
+  carryUntil(Number.MAX_SAFE_INTEGER);
+  expect(await warnings()).toEqual([expect.stringContaining('forgets what renamed')]);
+});

@@ -6,6 +6,7 @@ import { releaseAway } from '../../../test/fakes/instance/versions.ts';
 import { takeOver } from '../new-broker.ts';
 import { UpgradeControl } from './control.ts';
 import { Peer } from './link.ts';
+import { offeredFeatures } from './rollback.ts';
 
 const ADVICE = 'go through each release in turn, or stop every broker first';
 
@@ -17,7 +18,7 @@ describe.each(['installed', 'previous'] as const)('a live change to the %s build
     writeFileSync(program, '');
     if (manifest !== undefined) writeFileSync(join(build.path, 'package.json'), manifest);
     const control = new UpgradeControl({ installed: program, program: 'own', log: () => undefined });
-    control.markAsNewBroker({ id: '1', program: 'own', previous: program, features: [] }, '');
+    control.markAsNewBroker({ id: '1', program: 'own', previous: program, features: offeredFeatures() }, '');
     await control.conclude({ append: async () => undefined }, '');
     control.storedData = {};
     return await control.replace(by);
