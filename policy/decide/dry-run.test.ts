@@ -1,6 +1,7 @@
 import { describe, expect, it } from 'vitest';
 import { file, GROUPS, PEOPLE, QUORUM } from '../../test/fakes/approvals/quorum-policy.ts';
 import { ANNA, actingFor } from '../../test/fakes/identity/attested.ts';
+import { namedLimitsOf } from '../../test/fakes/policy/overlapping-rules.ts';
 import type { DecisionInputs, KeyUseQuery } from '../decision.ts';
 import { PolicyReplayer } from '../replay/replay-player.ts';
 import { compilePolicy } from './compile.ts';
@@ -20,7 +21,9 @@ const rule = (id: string, more: object = {}) => ({
 const trial = (more: object = {}) =>
   rule('trial', { mode: 'observe', until: new Date(END).toISOString(), ...more });
 const compile = (...rules: object[]) =>
-  compilePolicy(file({ approvers: PEOPLE, groups: GROUPS, limits: { shared: ONE }, rules }), { hash: 'h' });
+  compilePolicy(file({ approvers: PEOPLE, groups: GROUPS, limits: namedLimitsOf(rules, ONE), rules }), {
+    hash: 'h',
+  });
 const query = (inputs: Partial<DecisionInputs> = {}, more: Partial<KeyUseQuery> = {}): KeyUseQuery => ({
   spiffeId: W,
   operation: 'sign',

@@ -9,6 +9,7 @@ import { possibleGain } from './restrictive-change.ts';
 const limit = (max: number) => ({ limits: [{ max, per: '1h', by: 'key' }] });
 const VOTES = { quorum: { approvals: 1, of: 'security', within: '1h' } };
 const SMALL = { when: 'request.bytes < 10' };
+const LARGER = { when: 'request.bytes < 100' };
 const TRIAL = { id: 'trial', mode: 'observe', until: '2026-12-01T00:00:00Z' };
 
 type Rules = readonly [platform: object[], shop?: object[]];
@@ -40,7 +41,11 @@ it.each<[string, Rules, Rules]>([
   ["the tenant's rule goes", [[{}], [limit(1)]], [[{}], []]],
   ["the tenant's limit rises", [[VOTES], [limit(1)]], [[VOTES], [limit(2)]]],
   ['the rule beside a dry run goes', [[SMALL, { ...TRIAL, ...SMALL }]], [[{ ...TRIAL, ...SMALL }]]],
-  ['a wider dry run beside a rule is enforced', [[SMALL, TRIAL]], [[SMALL, { id: 'trial' }]]],
+  [
+    'a wider dry run beside a rule is enforced',
+    [[SMALL, { ...TRIAL, ...LARGER }]],
+    [[SMALL, { id: 'trial', ...LARGER }]],
+  ],
   ['a dry run with a limit goes', [[{}, { ...TRIAL, ...limit(1) }]], [[{}]]],
 ])('finds a gain if %s', (_name, before, after) => {
   expect(diff(before, after)).toContain('gains wider sign');

@@ -32,9 +32,14 @@ describe('a rule that may match the requests of another', () => {
     ['limits, guards and windows', { limits, guards, ...hours('08:00', '18:00') }, { proof: 'required' }],
     ['', { limits: ['shared'] }, { limits: ['other', 'shared'] }],
     ['', hours('08:00', '18:00'), hours('09:00', '12:00')],
-    ['', { 'not-after': '2030-01-01T00:00:00Z' }, {}],
+    ['', { 'not-after': '2030-01-01T00:00:00Z' }, { proof: 'required' }],
   ])('lacks "%s" of %j if it has %j', (expected, strict, other) => {
     expect(lacking(strict, other)).toBe(expected);
+  });
+
+  it("cannot void the other's end date by having no conditions", () => {
+    const { issues } = load(policyWith([{ 'not-after': '2030-01-01T00:00:00Z' }, {}]));
+    expect(issues).toMatchObject([{ message: expect.stringContaining('the rule `r0` has no effect') }]);
   });
 
   it.each([
