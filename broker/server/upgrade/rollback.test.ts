@@ -50,3 +50,11 @@ it('warns of a rollback to a build without capabilities only while a count is ca
   carryUntil(Number.MAX_SAFE_INTEGER);
   expect(await warnings()).toEqual([expect.stringContaining('forgets what renamed')]);
 });
+
+it('leaves no rejection unhandled if the state database fails', async () => {
+  const store = new StateStore(':memory:');
+  store.close();
+  const data = { store, catalog: { all: () => [] }, activePolicy: async () => undefined };
+  // Vitest fails the run on an unhandled rejection.
+  await expect(new RollbackTarget({ features: [] }).problems('warns', data)).rejects.toThrow();
+});

@@ -35,7 +35,8 @@ export class RollbackTarget {
       .map((name) => rowOf(name).rollback)
       .filter((rule) => rule !== 'stores nothing')
       .filter((rule) => rule.effect === effect);
-    const uses = await Promise.all(rules.map((rule) => rule.uses(data)));
+    // A rule that threw synchronously would leave the rejections of the earlier ones unhandled.
+    const uses = await Promise.all(rules.map((rule) => Promise.try(() => rule.uses(data))));
     if (effect === 'blocks') uses.push(await this.#unknownTerms(data));
     return [...new Set(uses.flat())].map((use) => `the previous build ${use}`);
   }
