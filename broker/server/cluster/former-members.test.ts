@@ -286,11 +286,15 @@ it('forgets the final log of a dropped member that has run again', async () => {
 it('a broker that joined later learns from its peers when a member was dropped', async () => {
   await start();
   await drop(Date.parse('2021-01-01T00:00:00.000Z'));
+  const lastOfB = b.cluster.version;
+  await a.cluster.catchUp();
   await a.formerMembers.list();
   all.members.members.set('c', createPublicKey(all.members.privateKeys.get('c')!));
   await a.formerMembers.record(LOST, [], 0);
   const lists = () => Buffer.from(all.members.database.content.heartbeats.get('a')!.body).toString();
   await once(a, () => lists().includes('"members":["a","c"]'));
+  // `c` cannot verify the records of `b`, so it must start from a snapshot that has them.
+  await once(a, () => all.members.database.content.snapshot!.version >= lastOfB);
   const c = await all.start('c');
   c.ownLog.manifests.push({ time: '2022-01-01T00:00:00.000Z', detail: { peers: ['a'] } });
   await once(c, () => JSON.stringify(c.cluster.peers()[0]?.reports).includes('2021-01-01'));
