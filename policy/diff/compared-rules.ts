@@ -21,6 +21,8 @@ export interface ComparedRule {
   readonly precedence: Precedence;
   /** False if its policy has no tenant and no dry run, which saves the search for rules that hold it. */
   readonly mayBeHeld: boolean;
+  /** The named limits that only the new policy's rules list. Empty for a rule of the old policy. */
+  readonly newLimits: ReadonlySet<string>;
   /** Unique among the rules of both policies, in file order. */
   readonly position: number;
   /** The rule's conditions. */
@@ -51,6 +53,7 @@ export function comparedRules(
     const { loaded, document } = policies[side];
     const precedence = new Precedence(loaded);
     const mayBeHeld = loaded.tenants.length > 0 || loaded.rules.some(isDryRun);
+    const newLimits = listedLimits(loaded).difference(listedLimits(before.loaded));
     const table = new RuleTable('');
     for (const rule of loaded.rules) table.add(rule);
     return loaded.rules.map((rule) => {
@@ -66,6 +69,7 @@ export function comparedRules(
         side,
         precedence,
         mayBeHeld,
+        newLimits,
         position: position++,
         written,
         termsText: isRedefined ? `${text} redefined` : text,
@@ -73,6 +77,10 @@ export function comparedRules(
       };
     });
   });
+}
+
+function listedLimits({ limitUsers }: LoadedPolicy): Set<string> {
+  return new Set([...limitUsers].filter(([, ids]) => ids.length > 0).map(([name]) => name));
 }
 
 /** Returns the JSON-quoted names of changed definitions. A rule that refers to one has changed in meaning. */

@@ -7,6 +7,7 @@ import { ANY_REGION } from '../names/region.ts';
 import type { ResolvedRule } from './compared-rules.ts';
 import { coversAsMuch, holdersOf, isShutOut, servesSooner, withoutIdleDryRuns } from './held-rules.ts';
 import { liftedDenials } from './lifted-denials.ts';
+import { withoutNewLimitNames } from './newly-named-limits.ts';
 import { admitsOtherEvidence } from './restrictive-change.ts';
 import type { SearchBudget } from './search-budget.ts';
 import { widerTerms } from './wider-terms.ts';
@@ -128,7 +129,7 @@ class AllowRuleComparer {
 
   #wider(old: ResolvedRule, next: ResolvedRule): string[] {
     this.#budget.spend(STEPS_PER_COMPARISON);
-    const wider = [...widerTerms(old.terms, next.terms)];
+    const wider = [...widerTerms(old.terms, withoutNewLimitNames(old, next))];
     if (admitsOtherEvidence(old.rule, next.rule)) wider.push('evidence');
     if (servesSooner(old, next)) wider.push('mode');
     const becomesEmergency = next.rule.dynamic?.isEmergency && !old.rule.dynamic?.isEmergency;

@@ -175,6 +175,28 @@ describe('the diff', () => {
     expect(compare(before, after).changes).toEqual(['conditions a']);
   });
 
+  it.each([
+    [
+      'a second rule with a named limit',
+      [rule('a', [MONTH])],
+      [rule('a', [MONTH], { alternatives: ['z'] }), rule('a', ['shared'], { id: 'z', alternatives: ['a'] })],
+    ],
+    [
+      'a new named limit beside an inline limit that is raised',
+      [rule('a', [MONTH])],
+      [rule('a', [{ ...MONTH, max: 100 }, 'shared'])],
+    ],
+    [
+      'an inline limit that leaves a named one behind',
+      [rule('a', [MONTH, 'shared'])],
+      [rule('a', ['shared'])],
+    ],
+  ])('reports a gain in %s, which does not get the inline count', (_name, before, after) => {
+    const [old, next] = [before, after].map((rules) => readPolicyText(policy(rules), { isInForce: true }));
+    const { access } = diffPolicyTexts(old, next).diff;
+    expect(access).toMatchObject([{ change: 'gains', widenedBy: expect.arrayContaining(['limits']) }]);
+  });
+
   it('finds no gain in a renamed rule, unless it also has an inline limit', () => {
     const renamed = (limits: unknown[]) =>
       compare(policy([rule('a', limits)]), policy([rule('a', limits, { id: 'z' })])).changes;

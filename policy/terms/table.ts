@@ -223,8 +223,8 @@ export const RULE_FIELDS = {
         fields({
           max: lower,
           burst: addedOr(lower),
-          // Under another name, a rule may no longer share the limit.
-          name: addedOr(unchanged),
+          // Another name may have another count. See `diff/newly-named-limits.ts` for the exception.
+          name: unchanged,
           epoch: withDefault(1, unchanged),
           per: unchanged,
           zone: onlyRespelt(isSameZone),

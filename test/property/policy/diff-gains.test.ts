@@ -10,7 +10,7 @@ import { expect, test } from 'vitest';
 import { compileLoadedPolicy } from '../../../policy/decide/compile.ts';
 import type { Decision, KeyUseQuery, PolicySet } from '../../../policy/decision.ts';
 import { diffPolicyTexts } from '../../../policy/diff/diff.ts';
-import { readPolicyText } from '../../../policy/load/policy-text.ts';
+import { type PolicyText, readPolicyText } from '../../../policy/load/policy-text.ts';
 import type { Quorum } from '../../../policy/quorum.ts';
 
 const RUNS = 600;
@@ -383,6 +383,24 @@ function succeeds(policy: PolicySet, query: KeyUseQuery, decision: Decision, at:
   );
 }
 
+/**
+ * Returns the situation after a change. A limit that no rule listed starts with the count of each inline limit that it
+ * replaces, if both count the same.
+ */
+function afterChange(before: PolicyText, after: PolicyText, at: Situation): Situation {
+  const [oldIds, newIds] = [before, after].map(({ loaded }) =>
+    loaded.rules.flatMap(({ dynamic }) => dynamic?.limits ?? []).map(({ id }) => id),
+  );
+  const formerIds = (id: string): string[] => {
+    if (!id.startsWith('limit:') || oldIds.includes(id)) return [];
+    return after.loaded.rules
+      .filter((rule) => rule.dynamic?.limits.some((one) => one.id === id))
+      .map((rule) => `${rule.id}${id.slice(id.indexOf('/'))}`)
+      .filter((one) => oldIds.includes(one) && !newIds.includes(one));
+  };
+  return { ...at, count: (id) => [id, ...formerIds(id)].reduce((sum, one) => sum + at.count(one), 0) };
+}
+
 /** Reads the names in a reported change as its reader would. */
 function describes(text: string, name: string): boolean {
   return text.split(' that are also ').every((pattern) => {
@@ -434,10 +452,11 @@ test('every request that a policy change newly allows, or allows on easier terms
       const { diff } = diffPolicyTexts(old.text, next.text);
       expect(diff.isCut).toBe(false);
       if (diff.access.every(({ change }) => change !== 'gains')) seen.diffsWithoutGain++;
+      const changed = situations.map((at) => afterChange(old.text, next.text, at));
       for (const [i, query] of requests.entries()) {
         const situation = situations.find(
-          (at) =>
-            succeeds(next.policy, query, next.decisions[i], at) &&
+          (at, n) =>
+            succeeds(next.policy, query, next.decisions[i], changed[n]) &&
             !succeeds(old.policy, query, old.decisions[i], at),
         );
         if (situation === undefined) continue;
