@@ -24,7 +24,7 @@ import { jwtRequest } from './typed/sign-jwt.ts';
 const JWT = `
   - id: app-jwts
     workloads: ["${API}"]
-    keys: ["app/**"]
+    keys: ["${KEYS.sign}"]
     operations: [sign-jwt]
 `;
 const GUARDED = `${JWT}    guards: [{monotonic: request.jwt.seq}]\n`;

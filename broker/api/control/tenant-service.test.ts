@@ -46,7 +46,13 @@ const apply = (parts: object = { rules: [ruleOf('shop')] }): Promise<object> =>
 describe('SetTenantPolicy', () => {
   it('requires governance approval and survives a restart', async () => {
     const governance = { approvals: 1, of: 'all', within: '1h' };
-    await open({ platform: { approvers: [person('anna', ANNA)], groups: { all: ['anna'] }, governance } });
+    await open({
+      platform: {
+        approvers: [person('anna', ANNA, { spiffeId: 'none' })],
+        groups: { all: ['anna'] },
+        governance,
+      },
+    });
     const { reason, metadata } = await failureOf(apply());
     expect([reason, held.current.ruleCount]).toEqual(['APPROVAL_REQUIRED', 0]);
     files.people.approve(metadata['approval'] ?? '');
