@@ -1,7 +1,7 @@
 import { expect, it } from 'vitest';
 import { ruleOf, withTenants } from '../../test/fakes/policy/tenant-policy.ts';
+import { overlappingRules } from '../decide/tenant-overlaps.ts';
 import { readActivePolicy } from '../load/change.ts';
-import { overlappingRules } from '../tenants/overlaps.ts';
 import { endingOverlapLine, endingOverlaps, lastingAfter } from './lasting-overlaps.ts';
 
 const limit = (max: number) => ({ limits: [{ max, per: '1h', by: 'key' }] });

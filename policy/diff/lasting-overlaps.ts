@@ -3,13 +3,13 @@
  * keep their decisions until the platform's part changes. A tenant's change can end one, but never add or widen one.
  */
 
+import { overlappingRules, overlapsOf } from '../decide/tenant-overlaps.ts';
 import { changesPlatform } from '../load/change.ts';
 import { rulesOverlap } from '../load/lint-rules.ts';
 import type { LoadedRule } from '../load/load-rule.ts';
 import type { PolicyText } from '../load/policy-text.ts';
 import { canonical } from '../names/canonical.ts';
 import { isIdOf, type Tenant } from '../tenant.ts';
-import { overlappingRules, overlapsOf } from '../tenants/overlaps.ts';
 import { STATIC_FIELDS } from '../terms/rule-terms.ts';
 import { json } from '../terms/sorted.ts';
 import { listOf } from './diff-parts.ts';

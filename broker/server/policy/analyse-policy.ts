@@ -1,5 +1,6 @@
 /** Parses and checks a policy, and compares it with the previous one. A broker runs this in a thread: see reader.ts. */
 
+import { overlappingRules } from '../../../policy/decide/tenant-overlaps.ts';
 import { anyGain } from '../../../policy/diff/any-gain.ts';
 import { diffPolicyTexts } from '../../../policy/diff/diff.ts';
 import { diffLines, voidWarning } from '../../../policy/diff/format-diff.ts';
@@ -15,7 +16,6 @@ import { planCarry } from '../../../policy/load/carry.ts';
 import { readActivePolicy, readPolicyChange } from '../../../policy/load/change.ts';
 import type { PolicyOptions } from '../../../policy/load/load.ts';
 import { MAX_ISSUES } from '../../../policy/source/report.ts';
-import { overlappingRules } from '../../../policy/tenants/overlaps.ts';
 import { passkeyFingerprint } from '../../common/text/passkey-fingerprint.ts';
 import { introducedTerms } from '../../state/capabilities/members.ts';
 import { withFirstFindings } from './first-findings.ts';

@@ -3,8 +3,8 @@
  * mark, in the audit log and in a cluster's record. An activation without a mark is an older release's, and keeps them all.
  */
 
+import { overlappingRules, overlapsOf, type TenantOverlap } from '../../../policy/decide/tenant-overlaps.ts';
 import type { LoadedPolicy } from '../../../policy/load/load.ts';
-import { overlappingRules, overlapsOf, type TenantOverlap } from '../../../policy/tenants/overlaps.ts';
 import type { EntryValue } from '../../audit/entry/entry.ts';
 import { MAX_SHOWN_FINDINGS } from './first-findings.ts';
 

@@ -1,8 +1,8 @@
 /** Raises alarms for entries of the active policy that are outdated, have no effect, or only observe. */
 
+import type { TenantOverlap } from '../../../policy/decide/tenant-overlaps.ts';
 import type { PolicySet } from '../../../policy/decision.ts';
 import { formatSourceIssue, type SourceIssue } from '../../../policy/source/source-issue.ts';
-import type { TenantOverlap } from '../../../policy/tenants/overlaps.ts';
 import { type Alarm, alarm } from '../../common/alarms/alarm.ts';
 import type { Remedy } from '../../common/alarms/remedy.ts';
 import { lastmileLine } from '../../common/command-hint.ts';

@@ -1,6 +1,6 @@
 /** Says what a rollback does to overlapping rules of a tenant and the platform. */
 
-import { overlappingRules } from '../../../policy/tenants/overlaps.ts';
+import { overlappingRules } from '../../../policy/decide/tenant-overlaps.ts';
 import type { StoredData } from './row.ts';
 
 export async function voidedTenantTerms({

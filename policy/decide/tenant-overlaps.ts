@@ -1,12 +1,12 @@
 /** Finds the pairs of a tenant's rule and a rule of the platform in which one holds the other to its terms. */
 
-import { Precedence } from '../decide/precedence.ts';
 import { constraintsOverlap } from '../load/content-overlap.ts';
 import { rulesOverlap } from '../load/lint-rules.ts';
 import type { LoadedPolicy } from '../load/load.ts';
 import type { LoadedRule } from '../load/load-rule.ts';
 import { parseKeyPattern, patternsOverlap } from '../rule/pattern.ts';
 import { isIdOf } from '../tenant.ts';
+import { Precedence } from './precedence.ts';
 
 export interface TenantOverlap {
   readonly tenantRule: string;
