@@ -16,7 +16,8 @@ export interface Advice {
 }
 
 const TAGGED = /(?<![.\w'])(?:lastmile|lastmileLine)`([^`]*)`/g;
-const OPTION = /(?<![\w-])--[a-z][a-z0-9-]+/g;
+/** `--steps.left < 0` is a decrement, and no option. */
+const OPTION = /(?<![\w-])--(?![\w.]+ < 0\b)[a-z][a-z0-9-]+/g;
 const NAMED = /\b(?:commandName|mention)\('([^']*)'\)/g;
 /** Examples in `--help` and in files that `init` writes. Other tests check them in their rendered form. */
 const EXAMPLE = /(?:\\n|^) {2}(?:(?:[^\n\\]|\\')*\| )?lastmile [^\n\\]*|^#.* {2,}lastmile .*$/gm;

@@ -124,6 +124,11 @@ describe('the suggested-command check', () => {
     expect(adviceIn(source).strays).toEqual(strays);
   });
 
+  test('tells an option from a decrement', () => {
+    const { options } = adviceIn("if (--steps.left < 0) fail('raise --steps <n>, or use --json.');");
+    expect(options).toEqual(['--steps', '--json']);
+  });
+
   test('detects an unknown option in a partial command that a message quotes, such as `keys create --tokens`', async () => {
     const { names } = adviceIn("'for `keys create --tokens`'");
     expect(names).toEqual(['lastmile keys create --tokens']);
