@@ -108,7 +108,7 @@ describe('a private key without a public key object', () => {
       {
         ...SELF,
         spki,
-        subject: [{ type: 'CN', value: 'x' }],
+        subject: [{ type: 'CN', value: 'Legacy key' }],
       },
     );
     fixture.close();
