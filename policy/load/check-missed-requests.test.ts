@@ -1,4 +1,4 @@
-import { expect, it } from 'vitest';
+import { describe, expect, it } from 'vitest';
 import { file, refusals, warnings } from '../../test/fakes/approvals/quorum-policy.ts';
 
 const PLAIN = {
@@ -65,4 +65,49 @@ it('accepts a rule for delegated requests beside an unconditional one', () => {
   expect(
     warnings(policy(PLAIN, { ...PLAIN, id: 'acts', subjects: ['spiffe://example.org/people/*'] })),
   ).toEqual([]);
+});
+
+describe('a restriction on a key that does not exist', () => {
+  const knownKeys = ['app/settlement', 'app/jwt', 'app/k1', 'other/release'];
+
+  it.each([
+    ['app/setlement', 'app/settlement'],
+    ['app/settlements', 'app/settlement'],
+    ['app/jtw', 'app/jwt'],
+    ['apps/jwt', 'app/jwt'],
+    ['pap/*', 'app/*'],
+  ])('is refused if %s is a slip for %s, which another rule allows', (written, meant) => {
+    for (const rule of [DENY, LIMITED]) {
+      const bytes = policy(PLAIN, { ...rule, keys: ['elsewhere/k', written] });
+      expect(refusals(bytes, { knownKeys })).toContain(`write \`${meant}\``);
+      expect(refusals(bytes, { knownKeys, isInForce: true })).toBe('');
+      expect(refusals(bytes, { knownKeys: [...knownKeys, written.replace('*', 'k')] })).not.toContain(
+        'write `',
+      );
+    }
+  });
+
+  it.each(['app/jws', 'app/k2', 'app/k12', 'app/settlement2', 'app/new', 'other/relaese'])(
+    'may precede the creation of %s',
+    (key) => {
+      expect(refusals(policy(PLAIN, { ...DENY, keys: [key] }), { knownKeys })).toBe('');
+    },
+  );
+
+  it('is accepted if the rule has the similar key too, or other workloads', () => {
+    const both = { ...DENY, keys: ['app/jwt', 'app/jwts'] };
+    const elsewhere = { ...DENY, id: 'web', keys: ['app/jwts'], workloads: ['spiffe://example.org/web'] };
+    expect(refusals(policy(PLAIN, both, elsewhere), { knownKeys })).toBe('');
+  });
+});
+
+it('refuses a rule with conditions if too many plain rules overlap to tell whether one voids them', () => {
+  const many = (more: object) =>
+    Array.from({ length: 500 }, (_, i) => ({ ...PLAIN, ...more, id: `${more.id}${i}` }));
+  const plain = many({ id: 'plain' });
+  const conditional = many({ id: 'if', operations: ['sign', 'mac'], when: 'request.bytes < 9' });
+  expect(refusals(policy(...plain, ...conditional))).toContain(
+    'cannot prove that the conditions of the rule `if4',
+  );
+  expect(refusals(policy(...plain, conditional[0]))).toBe('');
 });

@@ -19,7 +19,7 @@ export interface KnownNames {
   readonly trustDomain?: string | undefined;
   /** All that the broker serves, instead of `trustDomain`. Enables a finding for restrictions on other domains. */
   readonly trustDomains?: readonly string[] | undefined;
-  /** All key names. Enables a warning for rules that match none of them. */
+  /** All key names. Enables a warning for rules that match none of them, and a finding for a misspelt one. */
   readonly knownKeys?: readonly string[] | undefined;
   /** The SPIFFE IDs of all known workloads. Enables a warning for rules that match none of them. */
   readonly knownWorkloads?: readonly string[] | undefined;
@@ -45,6 +45,7 @@ export function lintRules(rules: readonly LoadedRule[], context: LintContext): v
   const both = ['keys', 'workloads'] as const;
   const findDeny = ruleSearch(denies, both, incomplete('overruled rules'));
   const findAllow = ruleSearch(unconditional, both, incomplete('rules without effect'));
+  const findVoiding = ruleSearch(unconditional, both, (rule) => refuseUnproven(rule, context.report));
   const typed = rules.filter((rule) => rule.effect === 'allow' && rule.operations.some(isTyped));
   warnOfRawSigning(rules, ruleSearch(typed, ['keys'], incomplete('refused raw signing')), context.report);
   const hasExceptions = rules.some(({ dynamic }) => dynamic?.exceptsEmergency);
@@ -75,12 +76,17 @@ export function lintRules(rules: readonly LoadedRule[], context: LintContext): v
     }
     // An emergency rule can override a deny rule that stops an unconditional one.
     if (rule.dynamic?.isEmergency && hasExceptions) continue;
-    checkEffect(rule, findAllow, context);
+    checkEffect(rule, findAllow, findVoiding, context);
   }
 }
 
 /** A rule that a wider one replaces is harmless, unless its author relies on terms that therefore never apply. */
-function checkEffect(rule: LoadedRule, findAllow: RuleSearch, { tenantOf, report }: LintContext): void {
+function checkEffect(
+  rule: LoadedRule,
+  findAllow: RuleSearch,
+  findVoiding: RuleSearch,
+  { tenantOf, report }: LintContext,
+): void {
   const { dynamic } = rule;
   // An unconditional rule allows no finished payload or delegated request, and records no dry run.
   if (
@@ -90,14 +96,12 @@ function checkEffect(rule: LoadedRule, findAllow: RuleSearch, { tenantOf, report
   ) {
     return;
   }
-  const wider = findAllow(rule, (allow) => allow !== rule && covers(allow, rule));
-  if (wider === undefined) return;
   const path = ['rules', rule.index, 'id'];
   const fact = ({ id }: LoadedRule): string =>
     `the rule \`${rule.id}\` has no effect: the rule \`${id}\` allows the same requests unconditionally`;
   const isInSameFile = ({ id }: LoadedRule): boolean => tenantOf(id) === tenantOf(rule.id);
   const voiding = hasOnlyConditions(rule)
-    ? findAllow(rule, (allow) => isInSameFile(allow) && covers(allow, rule))
+    ? findVoiding(rule, (allow) => isInSameFile(allow) && covers(allow, rule))
     : undefined;
   if (voiding !== undefined) {
     report.refuseIfNew(
@@ -105,10 +109,23 @@ function checkEffect(rule: LoadedRule, findAllow: RuleSearch, { tenantOf, report
       path,
       `${fact(voiding)}; remove those workloads, keys or operations from \`${voiding.id}\`, or delete \`${rule.id}\``,
     );
-  } else if (wider.index < rule.index || !covers(rule, wider) || dynamic !== undefined) {
-    // For two equivalent rules, warn only about the later one.
+    return;
+  }
+  const wider = findAllow(rule, (allow) => allow !== rule && covers(allow, rule));
+  if (wider === undefined) return;
+  // For two equivalent rules, warn only about the later one.
+  if (wider.index < rule.index || !covers(rule, wider) || dynamic !== undefined) {
     report.warn(path, fact(wider));
   }
+}
+
+/** The id names no rule, because an unrelated edit moves the rule at which the search stops. */
+function refuseUnproven({ id, index }: LoadedRule, report: Report): void {
+  report.refuseIfNew(
+    ['void-terms-unproven'],
+    ['rules', index, 'id'],
+    `cannot prove that the conditions of the rule \`${id}\` apply, because too many unconditional rules share its workloads and keys: merge those rules`,
+  );
 }
 
 /** The check of overlaps judges strict rules. Like that check, this exempts `verify`, which anyone with the public key can do. */
@@ -159,7 +176,6 @@ function warnOfNames(
   if (keys !== undefined) warnOfKeys(rule, keys, report);
 }
 
-/** This cannot be a finding: a key is safe only if the rules that restrict it precede its creation. */
 function warnOfKeys(rule: LoadedRule, keys: readonly (readonly string[])[], report: Report): void {
   const path = ['rules', rule.index, 'keys'];
   if (rule.keys.length > 0 && !matchAny(rule.keys, keys)) {

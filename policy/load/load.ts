@@ -25,6 +25,7 @@ import { checkAlternatives } from './check-alternatives.ts';
 import { checkDenials } from './check-denials.ts';
 import { checkGuessLimits } from './check-guess-limits.ts';
 import { checkMissedRequests } from './check-missed-requests.ts';
+import { checkMisspeltKeys } from './check-misspelt-keys.ts';
 import { checkOverlaps } from './check-overlaps.ts';
 import { checkRunClaims } from './check-run-claims.ts';
 import { checkTimes } from './check-times.ts';
@@ -216,6 +217,7 @@ export function loadWithFindings(composed: ComposedPolicy, options: PolicyOption
   if (options.administrators !== undefined) checkLifecycleCallers(lifecycle, approvers, callers, report);
   checkTimes({ rules, limits, keys }, options.now, report);
   checkMissedRequests(rules, options.trustDomains, tenantOf, report);
+  if (options.knownKeys !== undefined) checkMisspeltKeys(rules, options.knownKeys, tenantOf, report);
   const limitUsers = loadLimitUsers([...limits.keys()], rules, report);
   lintRules(rules, { ...options, tenantOf, report });
   checkDenials(rules, tenants, options.now, report);
