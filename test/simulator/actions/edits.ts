@@ -10,7 +10,7 @@ import { race, signing } from './spending.ts';
 
 /** Each of these workloads' rules has a quorum, a budget, a rate limit or a window. */
 const RESTRICTED = ['release', 'firmware', 'nightly', 'trial', 'burst', 'office'];
-/** A dry run cannot stand beside a quorum. */
+/** These workloads' limits and windows show at once if a dry run lifts them. */
 const OBSERVABLE = ['nightly', 'trial', 'burst', 'office', 'night-shift'];
 
 function edit({ world, host }: Turn, choices: Partial<PolicyChoices>): Promise<boolean> {
@@ -48,6 +48,7 @@ export const POLICY_EDITS: Actions = {
 
   /** Nobody approves the alternative's requests, so the budget still bounds what `trial` gets. */
   'declare-alternative': action(1.5, async (turn) => {
+    turn.world.model.spends.mayHaveAlternative = true;
     if (!(await edit(turn, { hasAlternative: !turn.world.policy.hasAlternative }))) return false;
     await race(turn, turn.pick([1, LIFETIME_MAX + 1]), signing('trial'));
     return true;

@@ -37,6 +37,8 @@ export class Spends {
   pool = { order: 0, unused: 0 };
   /** True once a version of the key with a limit on guesses was adopted. */
   hasAdoptedRecords = false;
+  /** True once a policy with an alternative was offered, because a rollback or a restore can bring it back. */
+  mayHaveAlternative = false;
   readonly #model: Model;
   #exhaustedOn: number | undefined;
 
@@ -97,8 +99,8 @@ export class Spends {
     if (use.file !== undefined && reason === 'POLICY_DENIED') return this.#mayHaveSigned(use);
     if (use.operation === 'claim-key' && reason === 'KEY_UNUSABLE') return this.#mayPoolBeEmpty();
     if (GUARDED.includes(use.workload)) return reason === 'POLICY_DENIED' && this.#isRepeated(use);
-    // Once its budget is spent, `trial` is sent to the approvers of its alternative, if it has one.
-    const isDiverted = use.workload === 'trial' && reason === 'APPROVAL_REQUIRED';
+    // Once its budget is spent, `trial` is sent to the approvers of its alternative.
+    const isDiverted = this.mayHaveAlternative && use.workload === 'trial' && reason === 'APPROVAL_REQUIRED';
     return (reason === 'RATE_LIMITED' || isDiverted) && this.#mayBeSpent(use);
   }
 
