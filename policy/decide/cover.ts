@@ -5,13 +5,17 @@
  */
 
 import { canonicalAlgorithmName } from '../../hsm-adapters/algorithms.ts';
+import { differsForRaw } from '../load/raw-decryption.ts';
 import { excludesContent } from '../rule/content-names.ts';
 import { isPossiblyOpen } from '../rule/windows.ts';
 import type { EvaluationContext } from '../terms/evaluation-context.ts';
 import { type CompiledRule, KNOWN_ALGORITHMS } from './compiled-rule.ts';
 
-/** The rule must apply to the request's workload, key and operation. */
-export function covers({ algorithms, dynamic }: CompiledRule, context: EvaluationContext): boolean {
+/** The rule must apply to the request's workload and key, and hold for its operation. */
+export function covers(
+  { operations, algorithms, dynamic, loaded }: CompiledRule,
+  context: EvaluationContext,
+): boolean {
   const { query, decisionInputs, maxUncertaintyMs } = context;
   if (excludesAlgorithm(algorithms, canonicalAlgorithmName(query.algorithm))) return false;
   if (dynamic === undefined || decisionInputs === undefined) return true;
@@ -20,6 +24,7 @@ export function covers({ algorithms, dynamic }: CompiledRule, context: Evaluatio
   const { now, clockDoubtMs } = decisionInputs;
   if (hasDates && !isPossiblyOpen(dates, now, clockDoubtMs, maxUncertaintyMs)) return false;
   if (excludesContent(dynamic.typed, decisionInputs.typed)) return false;
+  if (!operations.includes(query.operation) && differsForRaw(loaded.dynamic?.when ?? '')) return true;
   return !dynamic.isConditionFalse(context);
 }
 

@@ -1,5 +1,6 @@
 /** Holds the allow rules for one workload, key and operation, if one of them changes what another allows. */
 
+import { heldOperations } from '../load/raw-decryption.ts';
 import type { Operation } from '../operations.ts';
 import type { EvaluationContext } from '../terms/evaluation-context.ts';
 import type { CompiledRule } from './compiled-rule.ts';
@@ -27,13 +28,13 @@ export class Peers {
 
   /** Returns undefined if each rule decides by itself, which is the common case. */
   static of(all: readonly CompiledRule[], operation: Operation, precedence: Precedence): Peers | undefined {
-    const rules = all.filter(
-      ({ effect, operations }) => effect === 'allow' && operations.includes(operation),
-    );
-    const hasDryRun = rules.some(({ loaded }) => isDryRun(loaded));
-    if (!hasDryRun && new Set(rules.map((rule) => precedence.isOfTenant(rule))).size < 2) return undefined;
-    // Verification releases nothing, so its rules may overlap.
-    const candidates = operation === 'verify' ? [] : rules;
+    const allows = all.filter(({ effect }) => effect === 'allow');
+    const rules = allows.filter(({ operations }) => operations.includes(operation));
+    const candidates = allows.filter((rule) => heldOperations(rule).includes(operation));
+    const hasDryRun = [...rules, ...candidates].some(({ loaded }) => isDryRun(loaded));
+    if (!hasDryRun && new Set(candidates.map((rule) => precedence.isOfTenant(rule))).size < 2) {
+      return undefined;
+    }
     const holders = candidates.filter((holder) =>
       rules.some((rule) => precedence.holds(holder.loaded, rule.loaded)),
     );

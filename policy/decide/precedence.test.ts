@@ -5,6 +5,7 @@ import type { DecisionInputs, KeyUseQuery } from '../decision.ts';
 import { loadPolicy } from '../load/load.ts';
 import { PolicyReplayer } from '../replay/replay-player.ts';
 import { compileLoadedPolicy } from './compile.ts';
+import { overlappingRules, overlapsOf } from './tenant-overlaps.ts';
 
 const NOON = Date.parse('2026-11-23T12:00:00Z');
 const limit = (max: number) => ({ limits: [{ max, per: '1h', by: 'key' }] });
@@ -231,5 +232,39 @@ describe('two quorums', () => {
       effect: 'deny',
       missing: [expect.stringContaining('one approval cannot meet both quorums')],
     });
+  });
+});
+
+describe("a tenant's rule for `decrypt-raw`", () => {
+  const raw = { operations: ['decrypt-raw'] };
+  const decrypt = { operations: ['decrypt'], ...quorum('security', { covers: 'rule' }) };
+  const asked = query({ content: 'ciphertext' }, { operation: 'decrypt-raw', algorithm: 'RSA-OAEP-256' });
+
+  it.each([{}, { when: 'has(request.encryption)' }, { when: 'request.operation == "decrypt"' }])(
+    "cannot read what the platform's quorum guards for `decrypt` with %j",
+    (more) => {
+      expect(compile({ ...decrypt, ...more }, raw).decide(asked).effect).toBe('deny');
+    },
+  );
+
+  it('serves if that rule names it, or is about other keys, or if the overlap lasts', () => {
+    const own = 'shop.signs';
+    const policies = [
+      compile({ ...decrypt, alternatives: [own] }, raw),
+      compile({ ...decrypt, when: 'key.name == "shop/other"' }, raw),
+      compile(decrypt, raw, [own]),
+    ];
+    expect(policies.map((policy) => policy.decide(asked).effect)).toEqual(['allow', 'allow', 'allow']);
+  });
+
+  it('is among the overlaps that last from an upgrade', () => {
+    const bytes = withTenants({
+      platform: { rules: [ruleOf('shop', { id: 'hidden', operations: ['decrypt'], ...limit(5) })] },
+      shop: { rules: [ruleOf('shop', raw)] },
+    });
+    const loaded = loadPolicy(bytes);
+    expect([...overlapsOf(loaded, overlappingRules(loaded))]).toEqual([
+      { tenantRule: 'shop.signs', platformRule: 'hidden', isPlatformStricter: true },
+    ]);
   });
 });

@@ -4,6 +4,7 @@ import { constraintsOverlap } from '../load/content-overlap.ts';
 import { rulesOverlap } from '../load/lint-rules.ts';
 import type { LoadedPolicy } from '../load/load.ts';
 import type { LoadedRule } from '../load/load-rule.ts';
+import { heldOperations } from '../load/raw-decryption.ts';
 import { parseKeyPattern, patternsOverlap } from '../rule/pattern.ts';
 import { isIdOf } from '../tenant.ts';
 import { Precedence } from './precedence.ts';
@@ -40,7 +41,7 @@ export function* overlapsOf(policy: Rules, ids: ReadonlySet<string>, now?: numbe
       return false;
     });
     for (const other of found) {
-      const isPlatformStricter = search.precedence.holds(other, rule);
+      const isPlatformStricter = search.holds(other, rule);
       yield { tenantRule: rule.id, platformRule: other.id, isPlatformStricter };
     }
   }
@@ -48,16 +49,16 @@ export function* overlapsOf(policy: Rules, ids: ReadonlySet<string>, now?: numbe
 
 class OverlapSearch {
   /** As if no overlap lasted. */
-  readonly precedence: Precedence;
+  readonly #precedence: Precedence;
   readonly tenantRules: readonly LoadedRule[];
   /** The platform's allow rules for each tenant's keys. */
   readonly #byTenant: readonly (readonly [Rules['tenants'][number], readonly LoadedRule[]])[];
 
   constructor({ rules, tenants }: Rules) {
-    this.precedence = new Precedence({ tenants });
+    this.#precedence = new Precedence({ tenants });
     const allows = rules.filter(({ effect }) => effect === 'allow');
-    this.tenantRules = allows.filter((rule) => this.precedence.isOfTenant(rule));
-    const platform = allows.filter((rule) => !this.precedence.isOfTenant(rule));
+    this.tenantRules = allows.filter((rule) => this.#precedence.isOfTenant(rule));
+    const platform = allows.filter((rule) => !this.#precedence.isOfTenant(rule));
     this.#byTenant = tenants.map((tenant) => {
       const own = { text: '', segments: [...parseKeyPattern(tenant.prefix).segments, '**'], exact: false };
       return [tenant, platform.filter(({ keys }) => keys.some((key) => patternsOverlap(key, own)))];
@@ -68,14 +69,20 @@ class OverlapSearch {
   find(rule: LoadedRule, accepts: (other: LoadedRule) => boolean): LoadedRule | undefined {
     const [, platform = []] = this.#byTenant.find(([tenant]) => isIdOf(tenant, rule.id)) ?? [];
     return platform.find((other) => {
-      if (!this.precedence.holds(other, rule) && !this.precedence.holds(rule, other)) return false;
-      return sharedOperations(rule, other).length > 0 && rulesOverlap(rule, other) && accepts(other);
+      return (this.holds(other, rule) || this.holds(rule, other)) && accepts(other);
     });
+  }
+
+  /** True if `holder` holds `rule` for some name and operation. */
+  holds(holder: LoadedRule, rule: LoadedRule): boolean {
+    if (!this.#precedence.holds(holder, rule)) return false;
+    return rulesOverlap({ ...holder, operations: heldOperations(holder) }, rule);
   }
 }
 
 function sharedOperations(a: LoadedRule, b: LoadedRule): LoadedRule['operations'] {
-  return a.operations.filter((operation) => operation !== 'verify' && b.operations.includes(operation));
+  const theirs = heldOperations(b);
+  return heldOperations(a).filter((operation) => theirs.includes(operation));
 }
 
 /** Drops the terms that can keep two rules apart, but exclude no request from a rule's cover. */

@@ -69,3 +69,10 @@ it("counts a lower limit of the platform as restrictive, also over a tenant's ru
   expect(diff(before, after)).not.toMatch(/gains (wider )?sign/);
   expect(possibleGain(policy(before), policy(after))).toBeUndefined();
 });
+
+it("finds a gain if the platform's rule for `decrypt` no longer holds a tenant's for `decrypt-raw`", () => {
+  const raw = [{ operations: ['decrypt-raw'] }];
+  const before: Rules = [[{ operations: ['decrypt'], ...limit(5) }], raw];
+  expect(diff(before, [[], raw])).toContain('somebody may gain by the change to rule main');
+  expect(possibleGain(policy(before), policy([[], raw]))).toContain('`shop.signs` may allow');
+});

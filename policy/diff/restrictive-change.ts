@@ -5,6 +5,7 @@ import { rulesOverlap } from '../load/lint-rules.ts';
 import type { LoadedPolicy } from '../load/load.ts';
 import type { LoadedRule } from '../load/load-rule.ts';
 import type { PolicyDocument, PolicyText } from '../load/policy-text.ts';
+import { heldOperations } from '../load/raw-decryption.ts';
 import { signDenialTest } from '../load/typed-only.ts';
 import { canonical } from '../names/canonical.ts';
 import { TYPED_OPERATIONS } from '../operations.ts';
@@ -49,25 +50,36 @@ export function possibleGain(before: PolicyText, after: PolicyText): string | un
   return gainByRules(before, after) ?? gainByFreedRules(before, after);
 }
 
+function gainByFreedRules(before: PolicyText, after: PolicyText): string | undefined {
+  const [first] = freedRules(before, after);
+  return first && `the rule \`${first.freed.id}\` may allow requests that \`${first.was.id}\` decided`;
+}
+
 /** Removing or narrowing an allow rule frees the rules that it held, and lets a dry run beside it serve. */
-function gainByFreedRules({ loaded: before }: PolicyText, { loaded: after }: PolicyText): string | undefined {
+export function* freedRules(
+  { loaded: before }: PolicyText,
+  { loaded: after }: PolicyText,
+): Generator<{ readonly was: LoadedRule; readonly freed: LoadedRule }> {
   const precedence = new Precedence(before);
   const allows = before.rules.filter(({ effect }) => effect === 'allow');
   const next = new Map(after.rules.map((rule) => [rule.id, rule]));
   const remaining = allows.filter(({ id }) => next.has(id));
   const dryRuns = remaining.filter(isDryRun);
-  if (before.tenants.length === 0 && !allows.some(isDryRun)) return undefined;
+  if (before.tenants.length === 0 && !allows.some(isDryRun)) return;
   for (const was of allows) {
     const now = next.get(was.id);
     if (now?.effect === 'allow' && isWithin(was, now) && coversAsMuch(now, was)) continue;
     const held = remaining.filter((rule) => precedence.holds(was, rule));
     // A dry run records beside a rule for any algorithm.
-    const freed = [...held, ...dryRuns].find(
-      (rule) => rule !== was && rulesOverlap({ ...was, algorithms: undefined }, rule),
-    );
-    if (freed) return `the rule \`${freed.id}\` may allow requests that \`${was.id}\` decided`;
+    const decided = {
+      ...was,
+      operations: [...was.operations, ...heldOperations(was)],
+      algorithms: undefined,
+    };
+    for (const freed of [...held, ...dryRuns]) {
+      if (freed !== was && rulesOverlap(decided, freed)) yield { was, freed };
+    }
   }
-  return undefined;
 }
 
 function gainByRules(before: PolicyText, after: PolicyText): string | undefined {

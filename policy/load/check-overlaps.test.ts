@@ -172,3 +172,44 @@ describe('a change of a policy that has overlaps', () => {
     ]);
   });
 });
+
+describe('a rule for `decrypt-raw`, which can read the ciphertexts of `decrypt`', () => {
+  const decrypt = { operations: ['decrypt'], limits };
+  const raw = { operations: ['decrypt-raw'] };
+  const others = Array.from({ length: 200 }, (_, i) => ({
+    operations: ['mac', 'verify-mac'],
+    when: `request.operation == "mac" && request.bytes == ${i}`,
+  }));
+
+  it.each([
+    [decrypt, raw],
+    [
+      { ...decrypt, when: 'request.encryption.customer == "a"' },
+      { operations: ['decrypt', 'decrypt-raw'], when: '!has(request.encryption)' },
+    ],
+    [
+      { ...decrypt, operations: ['decrypt', 'encrypt'], when: 'request.operation == "decrypt"' },
+      { operations: ['decrypt-raw', 'encrypt'], when: 'request.operation == "decrypt-raw"' },
+    ],
+  ])('cannot void the terms of %j', (strict, other) => {
+    const refusal = [expect.stringMatching(/`r1` may allow .* without its limits, because `decrypt-raw`/)];
+    expect(overlapErrors([strict, other])).toEqual(refusal);
+    expect(overlapErrors([strict, other, ...others])).toEqual(refusal);
+  });
+
+  it.each([
+    [{ ...decrypt, alternatives: ['r1'] }, raw],
+    [
+      { ...decrypt, limits: ['shared'] },
+      { ...raw, limits: ['shared'] },
+    ],
+    [
+      { ...decrypt, when: 'request.version == 2' },
+      { ...raw, when: 'request.version == 1' },
+    ],
+    [decrypt, { ...raw, keys: ['legacy/cards'] }],
+    [{ operations: ['decrypt'] }, { ...raw, limits }],
+  ])('may stand beside %j as %j', (...rules) => {
+    expect(overlapErrors(rules)).toEqual([]);
+  });
+});

@@ -6,6 +6,7 @@ import { type Pattern, patternsOverlap } from '../rule/pattern.ts';
 import type { YamlPath } from '../source/source.ts';
 import type { LoadedRule } from './load-rule.ts';
 import type { Bypass } from './overlap-search.ts';
+import { asRawDecryption } from './raw-decryption.ts';
 import { isCovered, TermOverlaps } from './term-overlap.ts';
 
 type Issue = [path: YamlPath, message: string];
@@ -22,6 +23,8 @@ export function describeBypass(bypass: Bypass): Issue {
   const { strict, other, lacking, lackingInTurn } = bypass;
   const isMutual = lackingInTurn.length > 0;
   const problem = `the rule \`${other.id}\` may allow requests of the rule \`${strict.id}\` without its ${LIST.format(lacking)}`;
+  const isThroughRaw = bypass.operations.some((operation) => !strict.operations.includes(operation));
+  const cause = isThroughRaw ? ', because `decrypt-raw` can read the same ciphertexts' : '';
   const inTurn = isMutual
     ? `, and \`${strict.id}\` lacks the ${LIST.format(lackingInTurn)} of \`${other.id}\``
     : '';
@@ -31,7 +34,7 @@ export function describeBypass(bypass: Bypass): Issue {
     : '';
   const declarations = [declaration(strict, other), ...(isMutual ? [declaration(other, strict)] : [])];
   const deliberate = `if this is deliberate, ${declarations.join(', and ')}`;
-  const message = `${problem}${inTurn}: ${separation(bypass)}${sharing}; ${deliberate}`;
+  const message = `${problem}${cause}${inTurn}: ${separation(bypass)}${sharing}; ${deliberate}`;
   return [['rules', strict.index, lacking[0] ?? 'id'], message];
 }
 
@@ -55,8 +58,11 @@ function yamlId(id: string): string {
 /** Never advises to take requests away from a rule whose terms the other lacks, unless each lacks the other's. */
 function separation({ strict, other, operations, lackingInTurn }: Bypass): string {
   const isMutual = lackingInTurn.length > 0;
+  const covered = operations.every((one) => strict.operations.includes(one))
+    ? strict
+    : asRawDecryption(strict);
   const edit =
-    exclusion(other, strict, operations) ?? (isMutual ? exclusion(strict, other, operations) : undefined);
+    exclusion(other, covered, operations) ?? (isMutual ? exclusion(strict, other, operations) : undefined);
   if (edit !== undefined) return edit;
   if (isMutual) return 'merge the two rules, or narrow one of them so that no request matches both';
   return `remove \`${other.id}\`, or narrow it so that no request matches both rules`;

@@ -3,6 +3,7 @@
 import type { Operation } from '../operations.ts';
 import { lackingTerms, type StrictTerm } from './lacking-terms.ts';
 import type { LoadedRule } from './load-rule.ts';
+import { asRawDecryption, holdsOnlyAsDecrypt } from './raw-decryption.ts';
 import { RuleIndex } from './rule-search.ts';
 import { isOrdinary } from './strict-rule.ts';
 import { TermIndex } from './term-index.ts';
@@ -63,6 +64,18 @@ export class OverlapSearch {
 
   /** `strict` is `a`, unless `b` lacks nothing of it. */
   between(a: LoadedRule, b: LoadedRule): Bypass | undefined {
+    return this.#direct(a, b) ?? this.#throughRaw(a, b) ?? this.#throughRaw(b, a);
+  }
+
+  #throughRaw(strict: LoadedRule, other: LoadedRule): Bypass | undefined {
+    if (!holdsOnlyAsDecrypt(strict) || !other.operations.includes('decrypt-raw')) return undefined;
+    const lacking = lackingTerms(strict, other);
+    if (lacking.length === 0) return undefined;
+    if (!this.#overlaps.mayShare(asRawDecryption(strict), other, 'decrypt-raw')) return undefined;
+    return { strict, other, operations: ['decrypt-raw'], lacking, lackingInTurn: [] };
+  }
+
+  #direct(a: LoadedRule, b: LoadedRule): Bypass | undefined {
     const shared = a.operations.filter(
       (operation) => operation !== 'verify' && b.operations.includes(operation),
     );

@@ -11,6 +11,7 @@ import { type Filter, MANY, PropertyIndex } from '../rule/postings.ts';
 import { contentLists } from './content-overlap.ts';
 import { strictTermsText } from './lacking-terms.ts';
 import type { LoadedRule } from './load-rule.ts';
+import { heldOperations, holdsOnlyAsDecrypt } from './raw-decryption.ts';
 import type { TermOverlaps } from './term-overlap.ts';
 
 type Point = string | number | bigint;
@@ -29,6 +30,8 @@ interface IndexedProperty {
 const MAX_CELLS = 256;
 /** No string in a rule is longer than a condition. */
 const AFTER_EVERY_TEXT = '\uffff'.repeat(4096);
+/** A raw decryption has these too, but with other values. */
+const DIFFERENT_IF_RAW = ['text request.operation', 'number request.bytes'];
 
 export class TermIndex {
   readonly #rules: readonly LoadedRule[];
@@ -64,11 +67,12 @@ export class TermIndex {
   }
 
   #propertiesOf(rule: LoadedRule): Properties {
-    const { operations, algorithms, dynamic } = rule;
+    const { algorithms, dynamic } = rule;
     const properties = conditionProperties(this.#overlaps.alternativesOf(rule, true));
     // Without a range, the rules that have the same terms pass none of each other.
     properties.set(`terms ${strictTermsText(rule)}`, []);
-    const compared = operations.filter((operation) => operation !== 'verify');
+    if (holdsOnlyAsDecrypt(rule)) for (const name of DIFFERENT_IF_RAW) properties.delete(name);
+    const compared = heldOperations(rule);
     properties.set('operation', compared.map(pointRange));
     if (algorithms !== undefined) properties.set('algorithm', algorithms.map(pointRange));
     if (dynamic === undefined) return properties;
