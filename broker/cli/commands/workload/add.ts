@@ -91,8 +91,8 @@ export async function addWorkload(
       ? additions.reduce((edited, { path, value }) => setYamlValue(edited, [...at, ...path], value), text)
       : setYamlValue(text, at, rule);
   const request = { name, spiffeId, id, keys: pattern, operations: added };
-  const change = await planPolicy(instance, edit, [], (draft, isRefused) =>
-    refuseCoveredRequest(draft, isRefused, request),
+  const change = await planPolicy(instance, edit, [], (draft, issues) =>
+    refuseCoveredRequest(draft, issues, request),
   );
   // A generated rule pins every claim, even if workloads share an ID.
   const wider = change.loaded.rules.find(

@@ -2,7 +2,8 @@
 
 import { readFileSync, writeFileSync } from 'node:fs';
 import { afterAll, beforeEach, describe, expect, it } from 'vitest';
-import { parse } from 'yaml';
+import { parse, stringify } from 'yaml';
+import { compilePolicy } from '../../../../policy/decide/compile.ts';
 import { CommandLine } from '../../../../test/fakes/commands/command-line.ts';
 import { SMALLEST_CONFIG } from '../../../../test/fakes/instance/smallest-config.ts';
 import { policyHash } from '../../../server/policy/history.ts';
@@ -80,11 +81,39 @@ describe('a stricter rule that covers the request', () => {
     await expectRefusal('sign', /the rule team already covers sign/);
   });
 
-  it("is not voided if it is a tenant's", async () => {
+  it("is named if it is a tenant's, whose terms hold beside the new rule", async () => {
     const tenant = { id: 'a', owners: ['spiffe://example.org/human/t'], workloads: TEAM.workloads };
     const file = `--- # tenant a\nversion: 1\n${listOf([{ ...TEAM, ...LIMITS, id: 'a.signs' }])}`;
     writeFileSync(POLICY, `version: 1\nrules: []\ntenants: ${JSON.stringify([tenant])}\n${file}`);
-    await expectRefusal('sign', /the rule a\.signs already covers sign.*ask the tenant/s);
+    const { code, out, err } = await add('sign');
+    expect(code, err).toBe(0);
+    expect(out).toContain('the rule a.signs already allows sign on its own terms');
+    const policy = compilePolicy(readFileSync(POLICY), { hash: '' });
+    const decisionInputs = {
+      now: Date.now(),
+      clockDoubtMs: 0,
+      bytes: 1,
+      content: 'message',
+      version: 0,
+      evidence: ['x509-svid'],
+    };
+    const decision = policy.decide({
+      spiffeId: APP,
+      key: 'a/b',
+      operation: 'sign',
+      algorithm: 'ES256',
+      decisionInputs,
+    });
+    expect(decision.alternatives).toMatchObject([{ limits: [{ max: 5 }] }]);
+  });
+
+  it.each([
+    [{ ...LIMITS, when: 'key.name == "a/b"' }, /the rule team already covers sign-jwt/],
+    [{ keys: ['a/b'], workloads: [APP] }, /the rule team already allows app sign-jwt/],
+  ])('is not confused with one whose condition excludes the key: %j', async (terms, message) => {
+    const mints = { ...TEAM, operations: ['sign-jwt'] };
+    activate({ ...mints, ...LIMITS, id: 'others', when: 'key.name != "a/b"' }, { ...mints, ...terms });
+    await expectRefusal('sign-jwt', message);
   });
 
   it.each([
@@ -141,5 +170,43 @@ describe('the lifetime of JWTs', () => {
     activate({ ...OWN, operations: ['sign-jwt'], jwt: { maxLifetime: '1d' } });
     await add('sign-jwt,verify');
     expect(ownRule()).toMatchObject({ operations: ['sign-jwt', 'verify'], jwt: { maxLifetime: '1d' } });
+  });
+});
+
+describe('`workload remove`', () => {
+  const hourly = (max: number) => ({ max, per: '1h', by: 'key' });
+  const own = { ...OWN, operations: ['sign'], limits: ['own', 'shared'] };
+  const office = { ...TEAM, windows: [{ days: 'mon', zone: 'UTC' }] };
+  const spare = { ...own, id: 'spare', workloads: [`${APP}-2`], limits: ['shared'], alternatives: [TEAM.id] };
+
+  async function removeFrom(limits: object, rules: object[]) {
+    writeFileSync(POLICY, stringify({ version: 1, limits, rules }, { aliasDuplicateObjects: false }));
+    const { code, err } = await cli.run(['workload', 'remove', 'app']);
+    expect(code, err).toBe(0);
+    return parse(written());
+  }
+
+  it('drops its rule from `alternatives`, and the named limits that no other rule lists', async () => {
+    const rules = [
+      { ...own, alternatives: [TEAM.id] },
+      { ...office, alternatives: [own.id, spare.id] },
+      spare,
+    ];
+    expect(await removeFrom({ own: hourly(5), shared: hourly(9) }, rules)).toEqual({
+      version: 1,
+      limits: { shared: hourly(9) },
+      rules: [{ ...office, alternatives: [spare.id] }, spare],
+    });
+  });
+
+  it('leaves no empty `alternatives` or `limits`', async () => {
+    const rules = [
+      { ...office, alternatives: [own.id] },
+      { ...own, alternatives: [TEAM.id] },
+    ];
+    expect(await removeFrom({ own: hourly(5), shared: hourly(9) }, rules)).toEqual({
+      version: 1,
+      rules: [office],
+    });
   });
 });

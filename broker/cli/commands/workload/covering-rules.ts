@@ -10,7 +10,7 @@ import {
   patternCovers,
   patternsOverlap,
 } from '../../../../policy/rule/pattern.ts';
-import { isIdOf } from '../../../../policy/tenant.ts';
+import type { SourceIssue } from '../../../../policy/source/source-issue.ts';
 import { lastmile } from '../../../common/command-hint.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 
@@ -54,24 +54,26 @@ export function allowingText({ rule, operations, isConditional }: AllowingRule):
 
 /**
  * @param policy with the new rule
- * @param isRefused true if the loader refuses the new rule. Only it knows whether conditions keep two rules apart
+ * @param issues the loader's, each at the rule whose terms would be void. Only it knows whether two rules are apart
  * @throws CliError if the new rule or its terms would have no effect, or if it would void a stricter rule
  */
-export function refuseCoveredRequest(policy: LoadedPolicy, isRefused: boolean, request: AccessRequest): void {
+export function refuseCoveredRequest(
+  policy: LoadedPolicy,
+  issues: readonly SourceIssue[],
+  request: AccessRequest,
+): void {
   const covers = coversOf(policy, request);
   const whole = covers.filter(({ rule }) => coversWholly(rule, request));
   const denial = whole.find(({ rule }) => rule.effect === 'deny');
   if (denial !== undefined) throw deniedError(denial, request);
-  // The loader compares no tenant's rule with the platform's.
-  const isTenants = ({ rule }: Cover): boolean => policy.tenants.some((tenant) => isIdOf(tenant, rule.id));
-  const stricter = covers
+  const hasIssue = ({ index }: LoadedRule): boolean =>
+    issues.some(({ path }) => path.startsWith(`rules[${index}]`));
+  const voided = covers
     .map(({ rule, operations }) => ({ rule, operations: operations.filter((one) => one !== 'verify') }))
-    .filter(
-      (cover) => isStrict(cover.rule) && cover.operations.length > 0 && (isRefused || isTenants(cover)),
-    );
-  const voided = stricter.find(({ rule }) => rule.dynamic?.when === undefined) ?? stricter[0];
-  if (voided !== undefined) throw voidedError(voided, request, isTenants(voided));
-  if (isRefused && whole[0] !== undefined) throw needlessError(whole[0], request);
+    .find(({ rule, operations }) => isStrict(rule) && operations.length > 0 && hasIssue(rule));
+  if (voided !== undefined) throw voidedError(voided, request);
+  const isNeedless = policy.rules.some((rule) => rule.id === request.id && hasIssue(rule));
+  if (isNeedless && whole[0] !== undefined) throw needlessError(whole[0], request);
 }
 
 function coversOf({ rules }: LoadedPolicy, request: AccessRequest): Cover[] {
@@ -117,13 +119,11 @@ function useExistingRule({ name, spiffeId }: AccessRequest): string {
   return `${name} needs no second rule; if it has no credentials yet, run ${lastmile`client add ${name} --spiffe-id ${spiffeId}`}`;
 }
 
-function voidedError({ rule, operations }: Cover, request: AccessRequest, isTenants: boolean): CliError {
+function voidedError({ rule, operations }: Cover, request: AccessRequest): CliError {
   const { name, keys } = request;
   const terms = strictTerms(rule);
   const problem = `the rule ${rule.id} already covers ${operations.join(', ')} with ${keys} for ${name}`;
-  const exception = isTenants
-    ? 'to allow more, ask the tenant to change that rule'
-    : `to allow some requests without its ${terms}, write a narrower rule, and list it in \`alternatives\` of ${rule.id}`;
+  const exception = `to allow some requests without its ${terms}, write a narrower rule, and list it in \`alternatives\` of ${rule.id}`;
   return new CliError(
     EXIT.failed,
     `${problem}, and a plain rule would void its ${terms}, so nothing was changed`,

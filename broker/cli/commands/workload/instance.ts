@@ -8,6 +8,7 @@ import { gainsOf, NO_GAINS, type PolicyGains, UNKNOWN_GAINS } from '../../../../
 import { type ActivePolicy, readActivePolicy, readPolicyChange } from '../../../../policy/load/change.ts';
 import type { LoadedPolicy } from '../../../../policy/load/load.ts';
 import type { PolicyDocument, PolicyText } from '../../../../policy/load/policy-text.ts';
+import type { SourceIssue } from '../../../../policy/source/source-issue.ts';
 import {
   joinPolicy,
   splitPolicy,
@@ -78,7 +79,7 @@ export interface Instance extends Deployment {
   readonly mustPropose: boolean;
 }
 
-type Review = (draft: LoadedPolicy, isRefused: boolean) => void;
+type Review = (draft: LoadedPolicy, issues: readonly SourceIssue[]) => void;
 
 interface Draft {
   readonly content: Buffer;
@@ -238,9 +239,9 @@ function draftPolicy(
   const content = edited.equals(platform) ? policy : Buffer.from(joinPolicy({ platform: edited, files }));
   const options = { file, administrators, trustDomain };
   const text = readPolicyChange(content, active, options);
-  const isRefused = text.loaded.issues.length > 0;
+  const { issues } = text.loaded;
   // A refused policy has no rules, unless it is read like an active one.
-  review?.((isRefused ? readActivePolicy(content, options) : text).loaded, isRefused);
+  review?.((issues.length > 0 ? readActivePolicy(content, options) : text).loaded, issues);
   requireValid(text.loaded);
   return { content, text };
 }

@@ -18,7 +18,7 @@ export function addWorkloadCommands(program: Command, context: CliContext): void
   const declare = commandsOf(workload, context);
   declare('add', {
     description:
-      "Give a workload access to a key. Prints a plan, then creates the key, the rule and the client profile, unless they exist. Names any other rule that covers the request, and changes nothing if that rule denies it or is stricter. A rule for sign-jwt allows JWTs of at most an hour. By default the identity is a new certificate from the instance's CA. Under `governance` or in a cluster, proposes the rule. --target sets the address in the new profile. For operators.",
+      "Give a workload access to a key. Prints a plan, then creates the key, the rule and the client profile, unless they exist. Names any other rule that covers the request, and changes nothing if that rule denies it or would be voided. A rule for sign-jwt allows JWTs of at most an hour. By default the identity is a new certificate from the instance's CA. Under `governance` or in a cluster, proposes the rule. --target sets the address in the new profile. For operators.",
     arguments: { '<name>': { help: 'name of the workload and its client profile', parse: workloadName } },
     options: ADD_OPTIONS,
     examples: [
