@@ -90,6 +90,9 @@ export const TYPED_OPERATIONS = OPERATIONS.filter(
   (name) => FACTS_TYPE[name] !== undefined,
 ) as readonly TypedOperation[];
 
+/** The audited operations that end a key's raw signing. A CRL needs no rule, but only a CA's key signs one. */
+export const ENDING_RAW_SIGNING: readonly string[] = [...TYPED_OPERATIONS, 'sign-crl'];
+
 /** The operations with one of these results. A set of strings, because audit entries may name operations of a later version. */
 export function operationsReturning(...results: readonly OperationTraits['result'][]): ReadonlySet<string> {
   return new Set(OPERATIONS.filter((name) => results.includes(TABLE[name].result)));

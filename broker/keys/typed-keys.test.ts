@@ -84,7 +84,7 @@ it('takes marks from issued certificates and from the final logs of former membe
   expect(standalone.has('one')).toBe(true);
 
   await once(a, () => a.store.isSwitchedOver);
-  const page = ['sign', 'sign-dsse'].map((operation) => ({
+  const page = ['sign', 'sign-dsse', 'sign-csr', 'sign-crl'].map((operation) => ({
     key: operation,
     version: 1,
     totals: JSON.stringify({ uses: [{ operation }] }),
@@ -92,5 +92,6 @@ it('takes marks from issued certificates and from the final logs of former membe
   await portOf(FinalLogRows, a.store).addTotals('gone', 'root', page);
   atA.recover(totalsOf(), failOnLog);
   expect([atA.has('sign'), atA.has('sign-dsse')]).toEqual([false, true]);
+  expect([atA.has('sign-csr'), atA.has('sign-crl')]).toEqual([false, true]);
   await once(b, () => atB.has('sign-dsse'));
 });

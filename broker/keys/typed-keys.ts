@@ -4,7 +4,7 @@
  */
 
 import { setImmediate as nextTurn } from 'node:timers/promises';
-import { TYPED_OPERATIONS } from '../../policy/operations.ts';
+import { ENDING_RAW_SIGNING } from '../../policy/operations.ts';
 import { describeWriteFailure, isDiskFull } from '../common/errors/disk-full.ts';
 import { Failure } from '../common/errors/failure.ts';
 import type { Log } from '../common/telemetry/log.ts';
@@ -80,8 +80,8 @@ export class TypedKeys implements Disposable {
    */
   recover(totals: UsageTotals, log: Log): void {
     const found = new Set([
-      ...totals.keysUsedFor(TYPED_OPERATIONS),
-      ...keysInFinalLogs(this.#store, TYPED_OPERATIONS),
+      ...totals.keysUsedFor(ENDING_RAW_SIGNING),
+      ...keysInFinalLogs(this.#store, ENDING_RAW_SIGNING),
       ...issuingKeys(this.#store),
     ]);
     const missing = found.difference(this.#marked);

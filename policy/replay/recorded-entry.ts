@@ -41,6 +41,8 @@ type RecordedEntry =
   | { readonly kind: 'repeats'; readonly count: number; readonly first: number | undefined }
   /** The creation of a key version, with its raw signing setting. */
   | { readonly kind: 'key'; readonly key: string; readonly isRawKey: boolean }
+  /** A CRL, which ends its key's raw signing like a typed signature. */
+  | { readonly kind: 'crl'; readonly key: string }
   /** An entry that is not a policy decision about key use. */
   | { readonly kind: 'other' };
 
@@ -52,13 +54,22 @@ const TYPED: ReadonlySet<string> = new Set(TYPED_OPERATIONS);
 /** Classifies a parsed audit entry. Never throws: an unrecognized entry is `other`. */
 export function readRecordedEntry(entry: unknown): RecordedEntry {
   if (!isRecord(entry)) return OTHER;
-  const { kind, decision, reason } = entry;
+  const { kind, reason } = entry;
   if (kind === 'refusals') {
     const { count, first } = isRecord(entry.detail) ? entry.detail : {};
     if (!POLICY_REASONS.has(reason) || !isCount(count)) return OTHER;
     return { kind: 'repeats', count, first: isCount(first) ? first : undefined };
   }
   if (kind === 'method') return readSettings(entry);
+  return entry.operation === 'sign-crl' ? readCrl(entry) : readRequest(entry);
+}
+
+function readCrl({ key, performed }: { readonly [name: string]: unknown }): RecordedEntry {
+  return typeof key === 'string' && performed === 'yes' ? { kind: 'crl', key } : OTHER;
+}
+
+function readRequest(entry: { readonly [name: string]: unknown }): RecordedEntry {
+  const { kind, decision, reason } = entry;
   const operation = OPERATIONS.find((known) => known === entry.operation);
   const { leaf, time, subject, key = '', algorithm = '', rule = '' } = entry;
   // An idempotent retry of a request that was already decided and counted.
@@ -72,7 +83,7 @@ export function readRecordedEntry(entry: unknown): RecordedEntry {
     typeof key !== 'string' ||
     typeof algorithm !== 'string' ||
     typeof rule !== 'string' ||
-    !(decision === 'allow' || (decision === 'deny' && POLICY_REASONS.has(reason)))
+    !isPolicyDecision(decision, reason)
   ) {
     return OTHER;
   }
@@ -107,6 +118,10 @@ export function readRecordedEntry(entry: unknown): RecordedEntry {
       isTypedKey: showsTypedKey(entry),
     },
   };
+}
+
+function isPolicyDecision(decision: unknown, reason: unknown): decision is 'allow' | 'deny' {
+  return decision === 'allow' || (decision === 'deny' && POLICY_REASONS.has(reason));
 }
 
 function showsTypedKey({ operation, performed, detail }: { readonly [name: string]: unknown }): boolean {
@@ -150,6 +165,7 @@ export class RawKeys {
       if (isRawKey) this.#keys.add(query.key);
       if (isTypedKey) this.#typed.add(query.key);
     }
+    if (recorded.kind === 'crl') this.#typed.add(recorded.key);
     if (recorded.kind !== 'key') return;
     if (recorded.isRawKey) this.#keys.add(recorded.key);
     else this.#keys.delete(recorded.key);

@@ -279,6 +279,8 @@ describe('simulating a new policy against audit entries', () => {
     expect(allowed([entry(refused)])).toBe(1);
     expect(allowed([{ ...jwt, ...refused }, entry(refused)])).toBe(1);
     expect(allowed([jwt, entry(refused)])).toBe(0);
+    expect(allowed([entry({ operation: 'sign-crl' }), entry(refused)])).toBe(0);
+    expect(allowed([entry({ operation: 'sign-crl', performed: 'no' }), entry(refused)])).toBe(1);
     expect(allowed([entry({ ...refused, detail: { why: RAW_SIGNING_ENDED } })])).toBe(0);
   });
 

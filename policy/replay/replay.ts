@@ -120,6 +120,7 @@ export class Simulation {
     switch (recorded.kind) {
       case 'other':
       case 'key':
+      case 'crl':
         return;
       case 'repeats': {
         const again = recorded.first === undefined ? undefined : this.#refusals.get(recorded.first);

@@ -4,7 +4,14 @@ import { afterAll, afterEach, beforeEach, describe, expect, it, vi } from 'vites
 import { formatEntry } from '../../../test/fakes/audit/entry-text.ts';
 import { IssuingFixture, issuingPolicy } from '../../../test/fakes/certificates/issuing-fixture.ts';
 import { ParentCa, webProfile } from '../../../test/fakes/certificates/parent-ca.ts';
-import { API, callerOf, failureOf, OTHER, policyOf } from '../../../test/fakes/key-use/key-use-fixture.ts';
+import {
+  API,
+  callerOf,
+  callFor,
+  failureOf,
+  OTHER,
+  policyOf,
+} from '../../../test/fakes/key-use/key-use-fixture.ts';
 import { commandsOf, expectAlarm, expectRemedy } from '../../../test/fakes/monitoring/alarms.ts';
 import { parseEntry } from '../../audit/entry/entry-format.ts';
 import { warningsOf } from '../../common/alarms/alarm.ts';
@@ -12,6 +19,7 @@ import { profileFindingsOf } from '../../server/policy/profile-check.ts';
 import { CertificateReplay } from '../../server/recovery/certificates.ts';
 import { StateDifferences } from '../../server/recovery/differences.ts';
 import { StateStore } from '../../state/sqlite/database.ts';
+import { BearerRows } from '../../state/tables/bearer-rows.ts';
 import { CertificateRows } from '../../state/tables/certificate-rows.ts';
 import { CrlRows } from '../../state/tables/crl-rows.ts';
 import { RestoreRows } from '../../state/tables/restore-rows.ts';
@@ -71,6 +79,28 @@ it('rejects a policy with invalid `crl` settings, or whose issuer certificate la
   expect(() => policyOf(issuingPolicy({ ...profile, issuer: 'self' }))).toThrow('self-signed');
   expect(() => policyOf(issuingPolicy({ ...profile, crl: { validity: '31d' } }))).toThrow('1m to 30d');
   expect(() => policyOf(issuingPolicy({ ...profile, crl: { baseUrl: 'http://a/' } }))).toThrow('slash');
+});
+
+describe('a CA key that has signed a CRL, but no certificate', () => {
+  it('signs no raw bytes once its rule and profile are gone', async () => {
+    await ca.start(parent);
+    ca.policy = policyOf(
+      `version: 1\nrules: [{ id: raw, workloads: ["${API}"], keys: ["**"], operations: [sign] }]`,
+    );
+    const content = { kind: 'message', bytes: Buffer.from('a forged CRL') } as const;
+    const request = { key: 'ca', version: 0, algorithm: 'ES256', content, der: false };
+    expect(await failureOf(ca.keyUse.signing.sign(callerOf(), callFor(), request))).toMatchObject({
+      reason: 'POLICY_DENIED',
+    });
+  });
+
+  it('has its CRL served even if its mark cannot be stored', async () => {
+    vi.spyOn(BearerRows.prototype, 'put').mockImplementation(() => {
+      throw new Error('disk I/O error');
+    });
+    await ca.start(parent);
+    expect(ca.certificates.crls()).toMatchObject([{ isServed: true }]);
+  });
 });
 
 describe('revocation and CRLs of an issuing CA key', () => {

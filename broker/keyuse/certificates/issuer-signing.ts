@@ -24,6 +24,7 @@ import { describeContent } from '../request-validation.ts';
 import { attemptOnTokens } from '../steps/attempt.ts';
 import { beginUse } from '../steps/begin.ts';
 import type { StepParts } from '../steps/parts.ts';
+import { markCrlKey } from '../steps/raw-signing.ts';
 import { checkAuditLog, checkReplicaAge, checkSinks, recheckWithoutRule } from '../steps/recheck.ts';
 import type { AttemptedUse } from '../steps/token-attempt.ts';
 import type { VersionedUse } from '../use.ts';
@@ -136,6 +137,7 @@ export class IssuerSigning {
         if (failure !== undefined) throw failure;
       },
     });
+    if (request.operation === 'sign-crl') markCrlKey(this.#parts, version);
     return signature;
   }
 

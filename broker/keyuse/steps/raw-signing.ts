@@ -2,6 +2,7 @@
 
 import { RAW_SIGNING_DENIED, RAW_SIGNING_ENDED } from '../../../policy/decision.ts';
 import { FACTS_TYPE } from '../../../policy/operations.ts';
+import type { KeyVersion } from '../../keys/key-catalog.ts';
 import type { Permitted } from '../use.ts';
 import type { StepParts } from './parts.ts';
 
@@ -17,10 +18,19 @@ export function rawSigningRefusal(
 
 /** Marks the key before its first typed signature. Returns undefined if there is nothing to wait for. @throws Failure */
 export function markTypedKey(
-  { policy, typedKeys }: StepParts,
+  parts: StepParts,
   { operation, key, version }: Permitted,
 ): Promise<void> | undefined {
   if (FACTS_TYPE[operation] === undefined || version?.rawSigning === true) return undefined;
+  return mark(parts, key);
+}
+
+/** Marks a key that has signed a CRL. No revocation may wait for the write: if it fails, the next CRL or start repeats it. */
+export function markCrlKey(parts: StepParts, { name, rawSigning }: KeyVersion): void {
+  if (!rawSigning) mark(parts, name)?.catch(() => undefined);
+}
+
+function mark({ policy, typedKeys }: StepParts, key: string): Promise<void> | undefined {
   // The other members may have removed the typed rule while this one is cut off. A `sign` rule would then apply there.
   return typedKeys.mark(key, () => policy().hasSignRule(key));
 }

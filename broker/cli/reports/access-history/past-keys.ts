@@ -2,12 +2,12 @@
 
 import { isReservedKeyName } from '../../../../policy/names/key-name.ts';
 import {
+  ENDING_RAW_SIGNING,
   OPERATION_ALGORITHMS,
   OPERATIONS,
   type Operation,
   operationsReturning,
   PURPOSE_OF,
-  TYPED_OPERATIONS,
 } from '../../../../policy/operations.ts';
 import type { KeyAbility } from '../../../../policy/review/permissions.ts';
 import { STATE_USES } from '../../../keys/key-state.ts';
@@ -77,7 +77,7 @@ export async function abilitiesAt(
 
 /** A key whose typed signatures the logs lack is shown as open to raw signing, so that a review omits nobody. */
 async function typedKeysAt(logs: Logs, until: string, key: string | undefined): Promise<Set<string>> {
-  const signatures = { kind: 'key-use', operation: TYPED_OPERATIONS, performed: 'yes', key, until };
+  const signatures = { kind: 'key-use', operation: ENDING_RAW_SIGNING, performed: 'yes', key, until };
   return new Set((await countsOf(logs, signatures, 'key')).map((group) => group.key));
 }
 
