@@ -16,6 +16,17 @@ export function afreshLine(heir: Count, from: readonly Shown[]): string {
   return `${titleOf(heir)} starts afresh in epoch ${heir.epoch}, without ${whose(heir, from)}`;
 }
 
+export function returnsLine(heir: Count, from: readonly Shown[]): string {
+  const left = whose(heir, from, 'its present');
+  return `${titleOf(heir)} returns to an earlier ${NOUNS[heir.kind]}, without ${left}`;
+}
+
+export function frozenMessage(heir: Count, old: Shown, epoch: number): string {
+  const frozen = old.isForeign ? 'a frozen rule of another file' : `the frozen rule \`${old.name}\``;
+  const keep = `to keep it, unfreeze that rule, or freeze \`${heir.name}\` too`;
+  return `${titleOf(heir)} would take over the history of ${frozen}, which may lack values after a restore: ${keep}; to start afresh, set \`epoch: ${epoch}\` in this guard`;
+}
+
 export function otherMeasureMessage(heir: Count, old: Shown, epoch: number): string {
   const lost = `${titleOf(heir)} would lose ${whose(heir, [old])}, which counted something else`;
   const keep = old.isForeign ? '' : `to keep it, write \`${old.written}\`; `;
@@ -34,10 +45,10 @@ export function otherEpochMessage(heir: Count, old: Shown, epoch: number): strin
   return `${titleOf(heir)} would lose the attempts that were counted for its keys in another epoch: ${keep}; to start afresh, set \`decryptionEpoch: ${epoch}\``;
 }
 
-function whose(heir: Count, from: readonly Shown[]): string {
+function whose(heir: Count, from: readonly Shown[], its = 'its'): string {
   const noun = NOUNS[heir.kind];
   const titles = [...new Set(from.map((old) => (old.isForeign ? 'a rule of another file' : titleOf(old))))];
-  if (titles.every((title) => title === titleOf(heir))) return `its ${noun}`;
+  if (titles.every((title) => title === titleOf(heir))) return `${its} ${noun}`;
   const more = titles.length > MAX_NAMED ? ` and ${titles.length - MAX_NAMED} more` : '';
   return `the ${noun} of ${titles.slice(0, MAX_NAMED).join(' and ')}${more}`;
 }

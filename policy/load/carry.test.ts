@@ -1,8 +1,9 @@
-import { describe, expect, it } from 'vitest';
+import { describe, expect, it, vi } from 'vitest';
 import { diffPolicies } from '../diff/diff.ts';
 import { diffLines } from '../diff/format-diff.ts';
 import { type CarryPlan, planCarry } from './carry.ts';
 import { readActivePolicy, readPolicyChange } from './change.ts';
+import * as Requests from './count-requests.ts';
 import type { CountHistory } from './counts.ts';
 
 const NOW = Date.parse('2027-03-10T12:00:00Z');
@@ -35,14 +36,21 @@ function load(policy: string) {
 
 /** Makes the changes in turn, with a broker's history, and returns the plan of the last. The others must be accepted. */
 function edit(first: string, ...next: string[]): CarryPlan {
-  let countHistory: CountHistory = { links: [], retired: [] };
+  return editWith({}, first, ...next);
+}
+
+function editWith({ frozenRules = [] as string[], gapMs = 0 }, first: string, ...next: string[]): CarryPlan {
+  let countHistory: CountHistory = { links: [], retired: [], frozenRules };
+  let now = NOW;
   let before = first;
   let plan: CarryPlan | undefined;
   for (const after of next) {
     expect(plan?.refusals ?? []).toEqual([]);
-    plan = planCarry(load(before).loaded, load(after).loaded, { countHistory, now: NOW });
+    plan = planCarry(load(before).loaded, load(after).loaded, { countHistory, now });
+    now += gapMs;
     countHistory = {
-      links: [...countHistory.links, ...plan.links],
+      frozenRules,
+      links: [...countHistory.links, ...plan.links].filter(({ until }) => until > now),
       retired: [...countHistory.retired, ...plan.retired],
     };
     before = after;
@@ -138,6 +146,39 @@ describe('an edit that keeps a count', () => {
     expect(keptBy(life('back', 'rule'), plan)).toEqual(['limit:l', 'r', 's'].map((id) => life(id, 'rule')));
   });
 
+  it.each([
+    ['a named limit', 'limits', LIFE, 'l', life('limit:l'), life('r')],
+    [
+      'a respelt guard',
+      'guards',
+      ONCE,
+      { unique: '(request.jwt.payout)' },
+      'r/unique/(request.jwt.payout)',
+      'r/unique/request.jwt.payout',
+    ],
+  ])(
+    'carries to %s that one change adds before the next removes the first',
+    (_name, list, old, added, to, from) => {
+      const listing = (...items: unknown[]) =>
+        text([rule('r', { [list]: items })], items.includes('l') ? { limits: { l: LIFE } } : {});
+      expect(edit(listing(old), listing(old, added))).toMatchObject(UNTOUCHED);
+      expect(keptBy(to, edit(listing(old), listing(old, added), listing(added)))).toEqual([from]);
+      // In these cases, the one that stays has counted every use itself.
+      expect(edit(listing(old), listing(old, added), listing(old))).toMatchObject(UNTOUCHED);
+      expect(edit(listing(old, added), listing(added))).toMatchObject(UNTOUCHED);
+    },
+  );
+
+  it('follows a delegating workload that is renamed with its rule', () => {
+    const each = { ...LIFE, by: 'subject' };
+    const subjects = ['spiffe://example.org/user/*'];
+    const plan = edit(
+      one(limited('r', each, { subjects })),
+      one(limited('s', each, { subjects, workloads: [B] })),
+    );
+    expect(keptBy(life('s', 'subject'), plan)).toEqual([life('r', 'subject')]);
+  });
+
   it('keeps the lock of a renamed entry with `maxDecryptions`', () => {
     expect(keptBy('f/1', edit(guesses({}), guesses({ id: 'f' })))).toEqual(['e/1']);
   });
@@ -170,7 +211,7 @@ describe('an edit that would lose a count', () => {
         ...UNTOUCHED,
         afresh: ['the limit of the rule `r` starts afresh in epoch 2, without its count'],
       });
-      expect(messages(edit(before, changed('r', { epoch: 2 }), before))).toEqual([
+      expect(messages(edit(before, changed('r', { epoch: 2 }), one(limited('s', MONTH))))).toEqual([
         expect.stringContaining('`epoch: 3`'),
       ]);
     },
@@ -200,6 +241,36 @@ describe('an edit that would lose a count', () => {
     expect(edit(one(limited('r', LIFE)), one(limited('s', LIFE)), both).refusals).toMatchObject([
       { path: ['rules', 1, 'limits', 0] },
     ]);
+  });
+
+  it.each([
+    ['workloads', { workloads: [A] }, { workloads: [B] }],
+    ['conditions', { when: 'request.bytes < 9' }, { when: 'request.bytes >= 9' }],
+  ])('is refused if two rules with different %s swap their names', (_name, first, second) => {
+    const named = (a: string, b: string) => text([limited(a, LIFE, first), limited(b, LIFE, second)]);
+    expect(edit(named('r', 's'), named('s', 'r')).refusals).toHaveLength(2);
+  });
+
+  it('is refused if a guard leaves a frozen rule, whose history a restore may have cut short', () => {
+    const before = one(guarded('r', ONCE));
+    const after = one(guarded('s', ONCE));
+    for (const steps of [[after], [text([]), after]]) {
+      expect(messages(editWith({ frozenRules: ['r'] }, before, ...steps))).toEqual([
+        expect.stringMatching(/unfreeze that rule, or freeze `s` too; to start afresh, set `epoch: 2`/),
+      ]);
+    }
+    for (const accepted of [
+      editWith({ frozenRules: ['r', 's'] }, before, after),
+      editWith({ frozenRules: ['r'] }, before, one(guarded('s', { ...ONCE, epoch: 2 }))),
+      editWith({ frozenRules: ['r'] }, one(limited('r', LIFE)), one(limited('s', LIFE))),
+    ]) {
+      expect(accepted.refusals).toEqual([]);
+    }
+  });
+
+  it('is refused if a limit returns beside the one that keeps its count, which would count each use twice', () => {
+    const listing = (...limits: unknown[]) => text([rule('r', { limits })], { limits: { l: LIFE } });
+    expect(edit(one(limited('r', LIFE)), listing('l'), listing('l', LIFE)).refusals).toHaveLength(1);
   });
 
   it('is refused if a key gets another `decryptionEpoch` that was not raised for it', () => {
@@ -237,11 +308,81 @@ describe('a higher epoch', () => {
     );
   });
 
+  it('is reported if its rule takes over the requests of a removed rule', () => {
+    const fresh = (...workloads: string[]) => limited('r', { ...LIFE, epoch: 2 }, { workloads });
+    const both = text([fresh(A), limited('s', LIFE, { workloads: [B] })]);
+    expect(edit(both, one(fresh(A)), one(fresh(A, B))).afresh).toEqual([
+      'the limit of the rule `r` starts afresh in epoch 2, without the count of the limit of the rule `s`',
+    ]);
+    expect(edit(inEpoch(1), inEpoch(2), inEpoch(2, 's')).afresh).toEqual([]);
+  });
+
   it('is not undone by a later rename, and a rollback keeps its uses', () => {
     const second = 'r/key/calls#2/life/smooth';
     expect(keptBy(second.replace('r', 's'), edit(inEpoch(1), inEpoch(2), inEpoch(2, 's')))).toEqual([second]);
     expect(keptBy(life('r'), edit(inEpoch(1), inEpoch(2), inEpoch(1)))).toEqual([second]);
   });
+});
+
+describe('a rollback', () => {
+  const YEAR_MS = 366 * 86_400_000;
+  const HOUR = { max: 5, per: '1h', by: 'key' };
+
+  it.each([
+    ['`per`', limited('r', HOUR), limited('r', { ...LIFE, epoch: 2 })],
+    ['`zone`', limited('r', MONTH), limited('r', { ...MONTH, zone: 'Asia/Tokyo', epoch: 2 })],
+    ['a short window', limited('r', { ...HOUR, per: '1s' }), limited('r', LIFE)],
+  ])(
+    'across a change of %s is accepted, also a year later, and says what it leaves behind',
+    (_name, first, second) => {
+      for (const gapMs of [0, YEAR_MS]) {
+        expect(editWith({ gapMs }, one(first), one(second), one(first))).toMatchObject({
+          ...UNTOUCHED,
+          afresh: ['the limit of the rule `r` returns to an earlier count, without its present count'],
+        });
+      }
+    },
+  );
+
+  it("across a change of a guard's value resumes the earlier history", () => {
+    const first = one(guarded('r', ONCE));
+    expect(edit(first, one(guarded('r', { unique: 'request.jwt.jti', epoch: 2 })), first)).toMatchObject({
+      refusals: [],
+      afresh: ['the guard of the rule `r` returns to an earlier history, without its present history'],
+    });
+  });
+
+  it('across a merge is accepted, and the part keeps the whole count', () => {
+    const apart = text([limited('r', LIFE), limited('s', LIFE, { workloads: [B] })]);
+    const plan = edit(apart, one(limited('r', LIFE, { workloads: [A, B] })), apart);
+    expect(keptBy(life('s'), plan)).toEqual([life('r')]);
+  });
+
+  it('does not burden the higher epoch, which stays active if its rollout is aborted', () => {
+    const first = one(limited('r', LIFE));
+    const plan = edit(first, one(limited('r', { ...LIFE, epoch: 2 })), first);
+    expect(keptBy('r/key/calls#2/life/smooth', plan)).toEqual([]);
+  });
+});
+
+it('renames 500 rules with wildcards without comparing each with all others', () => {
+  const COUNT = 500;
+  const named = (prefix: string) =>
+    load(
+      text(
+        Array.from({ length: COUNT }, (_, i) =>
+          limited(`${prefix}${i}`, LIFE, {
+            workloads: [`spiffe://example.org/ns/*/sa/w${i}`],
+            keys: [`k${i}/*`],
+          }),
+        ),
+      ),
+    ).loaded;
+  const before = named('r');
+  const after = named('s');
+  using compared = vi.spyOn(Requests, 'shareUncovered');
+  expect(planCarry(before, after).links).toHaveLength(2 * COUNT);
+  expect(compared.mock.calls.length).toBeLessThan(20 * COUNT);
 });
 
 describe('a harmless edit', () => {

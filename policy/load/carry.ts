@@ -6,13 +6,16 @@
 import type { YamlPath } from '../source/source.ts';
 import {
   afreshLine,
+  frozenMessage,
   keepsLine,
   otherEpochMessage,
   otherMeasureMessage,
+  returnsLine,
   type Shown,
   splitMessage,
 } from './carry-messages.ts';
 import type { PolicyComparison } from './change.ts';
+import { shareUncovered } from './count-requests.ts';
 import { type Predecessor, Succession } from './count-succession.ts';
 import {
   type CountHistory,
@@ -25,7 +28,7 @@ import {
 import type { LoadedPolicy } from './load.ts';
 
 /** Its `links` and `retired` are what the broker must add to its history before it activates the change. */
-export interface CarryPlan extends CountHistory {
+export interface CarryPlan extends Pick<CountHistory, 'links' | 'retired'> {
   /** Both are lines for the diff, and so for approvers and the audit entry. */
   readonly kept: readonly string[];
   readonly afresh: readonly string[];
@@ -49,7 +52,8 @@ const ROLLOUT_MS = 86_400_000;
 
 export function planCarry(before: LoadedPolicy, after: LoadedPolicy, options: CarryOptions = {}): CarryPlan {
   const { countHistory = { retired: [], links: [] }, now = 0 } = options;
-  return new CarryPlanner(new Succession(before, after, countHistory.retired), countHistory, now).plan();
+  const succession = new Succession(before, after, countHistory.retired, now);
+  return new CarryPlanner(succession, countHistory, now).plan();
 }
 
 export function refuseLostCounts({ before, after, options, report }: PolicyComparison): void {
@@ -60,7 +64,7 @@ export function refuseLostCounts({ before, after, options, report }: PolicyCompa
 class CarryPlanner {
   readonly #succession: Succession;
   readonly #now: number;
-  readonly #retiredIds: ReadonlySet<string>;
+  readonly #frozenRules: ReadonlySet<string>;
   readonly #oldLinks: ReadonlyMap<string, readonly CountLink[]>;
   readonly #links: CountLink[] = [];
   readonly #kept = new Set<string>();
@@ -71,7 +75,7 @@ class CarryPlanner {
   constructor(succession: Succession, history: CountHistory, now: number) {
     this.#succession = succession;
     this.#now = now;
-    this.#retiredIds = new Set(history.retired.map(({ id }) => id));
+    this.#frozenRules = new Set(history.frozenRules);
     this.#oldLinks = Map.groupBy(history.links, ({ to }) => to);
   }
 
@@ -79,11 +83,10 @@ class CarryPlanner {
     for (const [first, ...others] of this.#succession.byId.values()) {
       if (first !== undefined) this.#decide([first, ...others]);
     }
+    const retired = [...this.#succession.retired(), ...this.#succession.doubled()];
     return {
       links: this.#links,
-      retired: this.#succession
-        .retired()
-        .map((count) => ({ ...count, until: countsUntil(count, this.#now) })),
+      retired: retired.map((count) => ({ ...count, until: countsUntil(count, this.#now) })),
       kept: [...this.#kept],
       afresh: [...this.#afresh],
       refusals: [...this.#refusals.values()],
@@ -103,25 +106,45 @@ class CarryPlanner {
     }
     this.#refuseRevivedLinks(heirs);
     if (same.length === 0) return;
-    const isUnused = isNew && !this.#retiredIds.has(heir.id);
+    const isUnused = isNew && !this.#succession.isResumable(heir.id);
     if (isUnused && same.every(({ epoch }) => epoch < heir.epoch)) {
       this.#afresh.add(afreshLine(heir, this.#shown(heir, latest(same))));
       return;
     }
-    // A retired count of a lower epoch was left behind on purpose.
-    const wanted = same.filter(({ until, epoch }) => until === undefined || epoch >= heir.epoch);
-    const kept = wanted.filter((old) => this.#mayKeep(heirs, old, nextEpoch(heir, same)));
+    const freshEpoch = nextEpoch(heir, same);
+    const kept = this.#withoutLowerEpochs(heirs, same).filter((old) => this.#mayKeep(heirs, old, freshEpoch));
+    this.#refuseFrozenHistories(heir, latest(kept), freshEpoch);
     for (const old of kept) this.#link(heir, old);
     // The links of an active count are complete. Those of a retired one also lead to its other heirs.
     for (const old of latest(kept)) this.#copyLinks(heirs, old);
     if (kept.length > 0) this.#kept.add(keepsLine(heir, this.#shown(heir, latest(kept))));
   }
 
+  /** Leaves out the retired counts of lower epochs, and reports those that no earlier change left behind. */
+  #withoutLowerEpochs(heirs: Heirs, same: readonly Predecessor[]): Predecessor[] {
+    const [heir] = heirs;
+    const isWanted = ({ until, epoch }: Predecessor): boolean => until === undefined || epoch >= heir.epoch;
+    const wanted = same.filter(isWanted);
+    const successors = [...wanted, ...this.#succession.pastOf(heir.id)];
+    const left = same.filter(
+      (old) => !isWanted(old) && heirs.some((one) => shareUncovered(old, one, successors)),
+    );
+    if (left.length > 0) this.#afresh.add(afreshLine(heir, this.#shown(heir, left)));
+    return wanted;
+  }
+
+  /** A freeze names a rule, so it does not follow the history. A lost budget stays exhausted under any name. */
+  #refuseFrozenHistories(heir: PolicyCount, kept: readonly Predecessor[], freshEpoch: number): void {
+    if (heir.kind !== 'guard' || this.#frozenRules.has(heir.name)) return;
+    const frozen = this.#shown(heir, kept).find(({ name }) => this.#frozenRules.has(name));
+    if (frozen !== undefined) this.#refuse(heir, frozenMessage(heir, frozen, freshEpoch));
+  }
+
   /** Refuses a new count that replaces one with another period, subject, unit or expression. */
   #refuseOtherMeasures(heir: PolicyCount, all: readonly Predecessor[], same: readonly Predecessor[]): void {
     // A count that continues one of the active policy replaces no other.
     if (same.some(({ until }) => until === undefined)) return;
-    const isResumed = same.length > 0 || this.#retiredIds.has(heir.id);
+    const isResumed = same.length > 0 || this.#succession.isResumable(heir.id);
     const replaced = all.filter((old) => {
       if (isShortWindow(old) || heir.siblings.some((one) => measuresSame(old, one))) return false;
       if (old.until === undefined) return true;
@@ -129,9 +152,12 @@ class CarryPlanner {
       return !heir.siblings.some(({ id, epoch }) => id !== heir.id && epoch > old.epoch);
     });
     const shown = this.#shown(heir, replaced);
+    if (shown.length === 0) return;
     const lost = shown.find(({ epoch }) => epoch >= heir.epoch);
-    if (lost !== undefined) this.#refuse(heir, otherMeasureMessage(heir, lost, nextEpoch(heir, all)));
-    else if (shown.length > 0) this.#afresh.add(afreshLine(heir, shown));
+    if (lost === undefined) this.#afresh.add(afreshLine(heir, shown));
+    // Refusing a rollback would keep nothing: a higher epoch loses the earlier count as well.
+    else if (this.#succession.hasOnlyPastRequests(heir.id)) this.#afresh.add(returnsLine(heir, shown));
+    else this.#refuse(heir, otherMeasureMessage(heir, lost, nextEpoch(heir, all)));
   }
 
   #mayKeep(heirs: Heirs, old: Predecessor, freshEpoch: number): boolean {
@@ -143,8 +169,11 @@ class CarryPlanner {
     // Nobody knows which part of a counter that stays in use belongs to the requests that leave it.
     const rival = this.#succession.rivalOf(heirs, old.id);
     if (rival === undefined) return true;
-    // Requests that move between two existing counters reset neither.
-    if (!this.#succession.wasActive(heir.id)) this.#refuseSplit(heir, rival, freshEpoch);
+    const isRenamed = heirs.some((one) => this.#succession.isRenamed(one, old));
+    const isNew = !this.#succession.wasActive(heir.id);
+    if (isNew && this.#undoesMerge(heirs, rival)) return true;
+    // Requests that move between two existing counters reset neither, unless their rules only trade names.
+    if (isNew || isRenamed) this.#refuseSplit(heir, rival, freshEpoch);
     return false;
   }
 
@@ -155,10 +184,16 @@ class CarryPlanner {
       const rival = this.#succession.rivalOf(heirs, from);
       if (rival === undefined || this.#succession.wereRivals(heir.id, from)) continue;
       const isBack = !this.#succession.wasActive(heir.id);
-      if (isBack || this.#succession.wasActive(from)) {
-        this.#refuseSplit(heir, rival, nextEpoch(heir, [rival]));
-      }
+      if (!isBack && !this.#succession.wasActive(from)) continue;
+      if (this.#undoesMerge(heirs, rival)) this.#kept.add(keepsLine(heir, this.#shown(heir, [rival])));
+      else this.#refuseSplit(heir, rival, nextEpoch(heir, [rival]));
     }
+  }
+
+  /** True for a rollback, after which each part counts the other's uses too. In one rule, each use would count twice. */
+  #undoesMerge(heirs: Heirs, rival: PolicyCount): boolean {
+    if (heirs.some(({ siblings }) => siblings.some(({ id }) => id === rival.id))) return false;
+    return [heirs[0], rival].every(({ id }) => this.#succession.hasOnlyPastRequests(id));
   }
 
   #refuseSplit(heir: PolicyCount, rival: PolicyCount, freshEpoch: number): void {
@@ -171,6 +206,8 @@ class CarryPlanner {
     this.#links.push({ to: heir.id, from: old.id, until });
     this.#needsLinks ||= !isShortWindow(heir);
     if (old.until !== undefined) return;
+    // A higher epoch must not get back the count that it left behind.
+    if (old.epoch > heir.epoch && this.#succession.isResumable(heir.id)) return;
     // Members that still enforce the active policy, or return to it, must see the new counter's uses.
     const isGone = !this.#succession.byId.has(old.id);
     if (isGone || heir.kind === 'guard') this.#links.push({ to: old.id, from: heir.id, until });

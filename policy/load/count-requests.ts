@@ -1,13 +1,14 @@
 /** Compares the requests that counts apply to. Where patterns are too intricate, it assumes that a request is uncovered. */
 
 import { type Pattern, patternCovers, patternsOverlap } from '../rule/pattern.ts';
+import { PatternSearch } from '../rule/pattern-search.ts';
+import { type Filter, findInAll } from '../rule/postings.ts';
 import type { Count, Requests } from './counts.ts';
 
 type Side = 'workloads' | 'keys';
 
 const SIDES: readonly Side[] = ['workloads', 'keys'];
 const EVERYTHING: readonly Pattern[] = [{ text: '**', segments: ['**'], exact: false }];
-const WILDCARD = '*';
 
 /** True if `a` and `b` have a request in common that none of `others` has. */
 export function shareUncovered(a: Requests, b: Requests, others: readonly Requests[]): boolean {
@@ -24,6 +25,10 @@ export function shareUncovered(a: Requests, b: Requests, others: readonly Reques
   return masks.has(0n);
 }
 
+export function isCovered(requests: Requests, by: readonly Requests[]): boolean {
+  return !shareUncovered(requests, requests, by);
+}
+
 /** True if no request under `a` is charged to the same subject as one under `b`. */
 export function countApart(a: Count, b: Requests): boolean {
   const { by = '' } = a;
@@ -33,35 +38,33 @@ export function countApart(a: Count, b: Requests): boolean {
 
 /** Returns the requests that the count would apply to if only its subjects mattered. A guard's subject is the key. */
 export function bySubject(count: Count): Requests {
-  if (count.kind === 'guard' || count.by === 'key') return { ...count, workloads: [] };
+  if (count.kind === 'guard' || count.by === 'key' || count.by === 'subject') {
+    return { ...count, workloads: [] };
+  }
   return count.by === 'workload' ? { ...count, keys: [] } : count;
 }
 
-/** Returns a search for the counts whose `bySubject` may overlap some requests. */
+/** Returns a search for the counts whose `bySubject` may overlap some requests. It builds its index on first use. */
 export function searchAmong<T extends Count>(counts: readonly T[]): (requests: Requests) => readonly T[] {
-  const index = new Map<string, T[]>();
-  for (const count of counts) {
-    const requests = bySubject(count);
+  const searches = new Map<Side, PatternSearch>();
+  function* filtersOf(requests: Requests): Generator<Filter> {
     for (const side of SIDES) {
-      for (const name of namesOf(requests, side)) index.getOrInsert(`${side} ${name}`, []).push(count);
+      const search = searches.getOrInsertComputed(
+        side,
+        () => new PatternSearch(counts.map((count) => patternsOf(bySubject(count), side))),
+      );
+      const filter = search.filter(patternsOf(requests, side), Number.POSITIVE_INFINITY);
+      if (filter !== undefined) yield filter;
     }
   }
   return (requests) => {
-    let fewest = counts;
-    for (const side of SIDES) {
-      const names = namesOf(requests, side);
-      if (names.includes(WILDCARD)) continue;
-      const lists = [WILDCARD, ...names].map((name) => index.get(`${side} ${name}`) ?? []);
-      const size = lists.reduce((sum, { length }) => sum + length, 0);
-      if (size < fewest.length) fewest = [...new Set(lists.flat())];
-    }
-    return fewest;
+    const found: T[] = [];
+    findInAll(filtersOf(requests), counts.length, (i) => {
+      found.push(...counts.slice(i, i + 1));
+      return false;
+    });
+    return found;
   };
-}
-
-function namesOf(requests: Requests, side: Side): string[] {
-  const patterns = patternsOf(requests, side);
-  return patterns.every(({ exact }) => exact) ? patterns.map(({ text }) => text) : [WILDCARD];
 }
 
 function patternsOf(requests: Requests, side: Side): readonly Pattern[] {

@@ -44,9 +44,18 @@ export interface PolicyCount extends Count {
 
 /** What a broker remembers of earlier policies. Times are those of `countsUntil`. */
 export interface CountHistory {
-  /** The counts that rules gave up, with the requests that they no longer apply to. */
-  readonly retired: readonly (Count & { readonly until: number })[];
+  /** It includes those that have expired, which show that a change is a rollback. */
+  readonly retired: readonly RetiredCount[];
   readonly links: readonly CountLink[];
+  /** A restore freezes the rules whose guards may lack values. */
+  readonly frozenRules?: readonly string[];
+}
+
+/** A count that a rule gave up, with the requests that it no longer applies to. */
+export interface RetiredCount extends Count {
+  readonly until: number;
+  /** If set, the rule kept the count and added the one with this id, which measures the same and lacks the earlier uses. */
+  readonly beside?: string;
 }
 
 /** The uses under `from` count for `to` as well. Links are not transitive. */

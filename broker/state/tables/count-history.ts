@@ -3,15 +3,25 @@
  * budgets, whose amount is its expiry, so every release replicates it, backs it up and never lowers it.
  */
 
-import type { Count, CountHistory, CountLink } from '../../../policy/load/counts.ts';
+import type { CountHistory, CountLink, RetiredCount } from '../../../policy/load/counts.ts';
 import { type Pattern, parseKeyPattern, parseSpiffeIdPattern } from '../../../policy/rule/pattern.ts';
 import type { StateStore } from '../sqlite/database.ts';
 import type { BudgetUse } from './budget-rows.ts';
+import { FreezeRows } from './freeze-rows.ts';
 
 const LINKS = '/links';
 const RETIRED = '/retired';
+/** Sorts after the JSON punctuation that follows a prefix. */
+const AFTER_ALL = '~';
 
-type StoredCount = Omit<Count, 'workloads' | 'keys'> & Record<'workloads' | 'keys', readonly string[]>;
+interface Row<T> {
+  readonly value: T;
+  readonly until: number;
+}
+
+type StoredLink = readonly [to: string, from: string];
+type StoredCount = Omit<RetiredCount, 'workloads' | 'keys' | 'until'> &
+  Record<'workloads' | 'keys', readonly string[]>;
 
 /** Returns the rows to pass to `BudgetRows.raise`. */
 export function historyRows({ links, retired }: CountHistory): BudgetUse[] {
@@ -29,7 +39,7 @@ export function historyRows({ links, retired }: CountHistory): BudgetUse[] {
   ];
 }
 
-/** Reads the local state or replica. Each method leaves out what has expired at `now`, in Unix milliseconds. */
+/** Reads the local state or replica. Links that have expired at `now`, in Unix milliseconds, are left out. */
 export class CountHistoryRows {
   readonly #store: StateStore;
 
@@ -38,27 +48,38 @@ export class CountHistoryRows {
   }
 
   links(now: number): CountLink[] {
-    return this.#rows<[string, string]>(LINKS, now).map(({ value: [to, from], until }) => ({
-      to,
-      from,
-      until,
-    }));
+    return this.#rows<StoredLink>(LINKS, now, '').map(linkOf);
+  }
+
+  /** Returns the links to one count, including expired ones. It reads no other row. */
+  linksTo(id: string): CountLink[] {
+    return this.#rows<StoredLink>(LINKS, 0, `[${JSON.stringify(id)},`).map(linkOf);
   }
 
   history(now: number): CountHistory {
-    const retired = this.#rows<StoredCount>(RETIRED, now).map(({ value, until }) => ({
+    // Many rows share a pattern, and a shared object is copied only once to the thread that reads the policy.
+    const workloads = new Map<string, Pattern>();
+    const keys = new Map<string, Pattern>();
+    const retired = this.#rows<StoredCount>(RETIRED, 0, '').map(({ value, until }) => ({
       ...value,
-      workloads: value.workloads.map((text) => parseSpiffeIdPattern(text)),
-      keys: value.keys.map((text) => parseKeyPattern(text)),
+      workloads: value.workloads.map((text) => workloads.getOrInsertComputed(text, parseSpiffeIdPattern)),
+      keys: value.keys.map((text) => keys.getOrInsertComputed(text, parseKeyPattern)),
       until,
     }));
-    return { links: this.links(now), retired };
+    const frozen = new FreezeRows(this.#store).all().filter(({ kind }) => kind === 'rule');
+    return { links: this.links(now), retired, frozenRules: frozen.map(({ subject }) => subject) };
   }
 
-  #rows<T>(counter: string, now: number): { readonly value: T; readonly until: number }[] {
+  #rows<T>(counter: string, now: number, prefix: string): Row<T>[] {
     return this.#store
-      .sql('SELECT subject, used FROM limit_budget WHERE counter = ? AND used > ?')
-      .all(counter, now)
+      .sql(
+        'SELECT subject, used FROM limit_budget WHERE counter = ? AND subject >= ? AND subject < ? AND used > ?',
+      )
+      .all(counter, prefix, prefix + AFTER_ALL, now)
       .map((row) => ({ value: JSON.parse(String(row['subject'])), until: Number(row['used']) }));
   }
+}
+
+function linkOf({ value: [to, from], until }: Row<StoredLink>): CountLink {
+  return { to, from, until };
 }

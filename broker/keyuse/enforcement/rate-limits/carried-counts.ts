@@ -11,13 +11,13 @@ import type { Charge } from './charges.ts';
 
 const NONE: readonly string[] = [];
 
-/** It keeps the links in memory, so that a limit without any costs no query. */
+/** It keeps each count's links in memory, so that a limit without any costs one query after each policy change. */
 export class CarriedCounts {
   readonly #history: CountHistoryRows;
   readonly #budgets: BudgetRows;
   readonly #usage: BudgetUsage;
   readonly #now: () => number;
-  #links: ReadonlyMap<string, readonly CountLink[]> | undefined;
+  readonly #links = new Map<string, readonly CountLink[]>();
 
   /** @param now returns the clock of the windows */
   constructor(store: StateStore, now: () => number) {
@@ -29,7 +29,7 @@ export class CarriedCounts {
 
   /** Call it when links may have been added. */
   forget(): void {
-    this.#links = undefined;
+    this.#links.clear();
   }
 
   /** Returns the ids that count for a guard, a lifetime budget or `maxDecryptions`. @throws if the state is unreadable */
@@ -60,9 +60,8 @@ export class CarriedCounts {
   }
 
   #linkedAfter(id: string, time: () => number): readonly string[] {
-    this.#links ??= Map.groupBy(this.#history.links(0), ({ to }) => to);
-    const links = this.#links.get(id);
-    if (links === undefined) return NONE;
+    const links = this.#links.getOrInsertComputed(id, () => this.#history.linksTo(id));
+    if (links.length === 0) return NONE;
     const after = time();
     return links.filter(({ until }) => until > after).map(({ from }) => from);
   }
