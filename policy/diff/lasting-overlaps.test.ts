@@ -68,6 +68,22 @@ it("lists the platform's plain rule that voided a tenant's limit", () => {
 it.each([
   ['that the change declares', {}, { alternatives: ['shop.signs'] }, 0],
   ['of a rule that has expired', {}, { 'not-after': '2020-01-01T00:00:00Z' }, 0],
+  ['of conditions that exclude each other', SMALL, { when: 'request.bytes >= 10' }, 0],
+  ['of conditions that may both hold', SMALL, { when: 'request.bytes >= 9' }, 1],
+  ['of a key that a condition excludes', {}, { when: 'key.name != "shop/k"' }, 0],
+  ['of a condition that fails, and so still covers', {}, { when: 'key.path[2] == "a"' }, 1],
+  [
+    'of dates that exclude each other',
+    { 'not-after': '2030-01-01T00:00:00Z' },
+    { 'not-before': '2031-01-01T00:00:00Z' },
+    0,
+  ],
+  [
+    'of a raw decryption, whose size says nothing of the condition',
+    { operations: ['sign', 'decrypt-raw'], ...SMALL },
+    { operations: ['decrypt'], when: 'request.bytes >= 10' },
+    1,
+  ],
   ['of different networks', { networks: ['10.0.0.0/8'] }, { networks: ['192.0.2.0/24'] }, 1],
 ])('counts an overlap %s by what the broker does', (_name, shop, platform, count) => {
   expect(endingOverlaps(upgraded([shop]), policy([shop], platform), Date.UTC(2026, 0))).toHaveLength(count);
