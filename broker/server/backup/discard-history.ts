@@ -1,18 +1,22 @@
 /** Implements `lastmile restore --discard-history`, which lets a broker go on without its lost data. It deletes nothing. */
 
+import { mkdir } from 'node:fs/promises';
 import { sumsOf } from '../../audit/publish/pruned-sums.ts';
 import { CliError, EXIT } from '../../common/errors/cli-error.ts';
+import { statePath } from '../../common/state-files/names.ts';
 import { createLog } from '../../common/telemetry/log.ts';
 import { KeyCatalog } from '../../keys/key-catalog.ts';
 import { openState } from '../../state/open-state.ts';
 import type { StateStore } from '../../state/sqlite/database.ts';
 import { portOf } from '../../state/sqlite/port.ts';
 import { KeyRows } from '../../state/tables/key-rows.ts';
+import { PolicyRows } from '../../state/tables/policy-rows.ts';
 import { PoolClaimRows } from '../../state/tables/pool-claim-rows.ts';
 import { numberFloorAt, RestoreRows } from '../../state/tables/restore-rows.ts';
 import { type LastmileConfig, loadConfig } from '../config/config.ts';
 import { becomeServiceUser } from '../config/service-user.ts';
-import { readPolicyFile } from '../policy/history.ts';
+import { policyHash, readPolicyFile } from '../policy/history.ts';
+import { RecoveryHold } from '../policy/recovery-hold.ts';
 import { requireWritableData } from '../preconditions.ts';
 import { assignDataId, dataIdMismatch, hasState } from '../recovery/data-id.ts';
 import { loadValidPolicy } from '../recovery/exhaust.ts';
@@ -38,7 +42,8 @@ export async function discardHistory({
   requireWritableData(config);
   if (isNothingLost) requireOwnData(config);
   requireState(config);
-  const { keys } = loadValidPolicy(await readPolicyFile(config.policy), config.policy);
+  const policy = await readPolicyFile(config.policy);
+  const { keys } = loadValidPolicy(policy, config.policy);
   for (const directory of [config.state, config.audit.directory]) await requireOwnedDirectory(directory);
   await markIfNew(config.state);
   await using opened = new AsyncDisposableStack();
@@ -64,7 +69,16 @@ export async function discardHistory({
   const { leafIndex } = await appendHistory(signedLog.audit, { ...before, history, why: reason, epochs });
   const { origin } = config.audit;
   if (hasLostState) raiseNumberFloor(store, origin);
+  if (hasLostState) await presumeActive(config, store, policy);
   return { origin, leafIndex, history, dataId: await assignDataId(config), ...spent };
+}
+
+/** The file is all that is left of the active policy, so its findings must not stop the start as they do a new broker's. */
+async function presumeActive(config: LastmileConfig, store: StateStore, policy: Uint8Array): Promise<void> {
+  if (new PolicyRows(store).known().active !== undefined) return;
+  const directory = statePath(config.state, 'policies');
+  await mkdir(directory, { recursive: true, mode: 0o700 });
+  await (await RecoveryHold.open(directory)).begin([], '', policyHash(policy));
 }
 
 /** A state that has outlived its log may lack claims that the log had. */

@@ -6,6 +6,7 @@ import { diffPolicyTexts } from '../../../policy/diff/diff.ts';
 import { diffLines, voidWarning } from '../../../policy/diff/format-diff.ts';
 import { anonymousGainsOf, gainsOf } from '../../../policy/diff/gains.ts';
 import {
+  type EndingOverlap,
   endingOverlapLine,
   endingOverlaps,
   lastingAfter,
@@ -13,9 +14,10 @@ import {
 } from '../../../policy/diff/lasting-overlaps.ts';
 import { isWithinOneTenant } from '../../../policy/diff/tenant-diff.ts';
 import { planCarry } from '../../../policy/load/carry.ts';
-import { readActivePolicy, readPolicyChange } from '../../../policy/load/change.ts';
+import { type ActivePolicy, readActivePolicy, readPolicyChange } from '../../../policy/load/change.ts';
 import type { PolicyOptions } from '../../../policy/load/load.ts';
 import { MAX_ISSUES } from '../../../policy/source/report.ts';
+import type { SourceIssue } from '../../../policy/source/source-issue.ts';
 import { passkeyFingerprint } from '../../common/text/passkey-fingerprint.ts';
 import { introducedTerms } from '../../state/capabilities/members.ts';
 import { withFirstFindings } from './first-findings.ts';
@@ -24,6 +26,8 @@ import { profileFindings } from './profile-check.ts';
 import type { PolicyReadResult, PolicyToRead } from './reader.ts';
 
 const SHOWN_OVERLAPS = 20;
+/** The kinds of finding that a valid policy gets when its dates pass, or when a restore loses a key that it names. */
+const LAPSES: ReadonlySet<string | undefined> = new Set(['rotation-window-closed', 'misspelt-key']);
 const NOT_COMPARED = { isCompared: false, differences: [] };
 
 export async function analysePolicy(policy: PolicyToRead): Promise<PolicyReadResult> {
@@ -31,21 +35,19 @@ export async function analysePolicy(policy: PolicyToRead): Promise<PolicyReadRes
   if (options.isInForce === true) {
     return { ...withFirstFindings(readActivePolicy(bytes, options).loaded), ...NOT_COMPARED };
   }
-  // Matching every rule with every known workload is slow, and yields only warnings.
-  const readActive = (text: Uint8Array) => readActivePolicy(text, { ...options, knownWorkloads: undefined });
-  const active = before && readActive(before);
-  const baseline = policy.wasActive ? readActive(bytes) : active;
-  const { composed, ...text } = readPolicyChange(bytes, baseline, options);
+  const active = before && readReplaced(before, options);
+  const { composed, ...text } = readPolicyChange(bytes, baselineOf(policy, active), options);
   const { loaded } = text;
   const profiles =
     loaded.issues.length > 0
       ? { issues: [], warnings: [] }
       : await profileFindings(composed, loaded, options.now, several);
   const issues = [...loaded.issues, ...profiles.issues].slice(0, MAX_ISSUES);
+  const ending = issues.length > 0 ? [] : overlapWarnings(policy, active, { ...text, composed, bytes });
   const checked = withFirstFindings({
     ...loaded,
     issues,
-    warnings: [...loaded.warnings, ...profiles.warnings],
+    warnings: [...ending, ...loaded.warnings, ...profiles.warnings],
   });
   if (issues.length > 0 || active === undefined || policy.skipsDiff) {
     return { ...checked, ...NOT_COMPARED, lastingOverlaps: overlapMarkOf(loaded) };
@@ -60,6 +62,41 @@ export async function analysePolicy(policy: PolicyToRead): Promise<PolicyReadRes
     lastingOverlaps: keepsAll ? undefined : overlapMarkOf(next.loaded),
     ...compared(old, next, asksForGain, options),
   };
+}
+
+/** Matching every rule with every known workload is slow, and yields only warnings. */
+function readReplaced(bytes: Uint8Array, options: PolicyOptions): ActivePolicy {
+  const given = { ...options, knownWorkloads: undefined };
+  const active = readActivePolicy(bytes, given);
+  if (active.loaded.issues.length === 0) return active;
+  // One restart can make an identity an administrator and take its keys away.
+  return readActivePolicy(bytes, { ...given, administrators: undefined });
+}
+
+/** Returns the policy whose findings the change may keep. */
+function baselineOf(policy: PolicyToRead, active: ActivePolicy | undefined): ActivePolicy | undefined {
+  const { bytes, options } = policy;
+  if (policy.wasActive) return readReplaced(bytes, options);
+  if (active === undefined || !policy.mayHaveBeenActive) return active;
+  const lapsed = readReplaced(bytes, options).loaded.tolerated.filter(({ id }) => LAPSES.has(id[0]));
+  return { ...active, loaded: { ...active.loaded, tolerated: [...active.loaded.tolerated, ...lapsed] } };
+}
+
+/** Puts each warning at the tenant's rule, because a tenant's owners get only those in their own file. */
+function overlapWarnings(
+  { warnsOfOverlaps, options }: PolicyToRead,
+  active: ActivePolicy | undefined,
+  change: ActivePolicy,
+): SourceIssue[] {
+  const { composed, loaded } = change;
+  if (active === undefined || !composed.ok || !warnsOfOverlaps?.size) return [];
+  const old = { ...active, loaded: { ...active.loaded, lasting: warnsOfOverlaps } };
+  const next = { ...change, loaded: { ...loaded, lasting: lastingAfter(old, change) } };
+  const byRule = Map.groupBy(endingOverlaps(old, next, options.now), ({ tenantRule }) => tenantRule);
+  return loaded.rules.flatMap(({ id, index }) => {
+    const message = firstLines(byRule.get(id) ?? []);
+    return message === undefined ? [] : composed.places.issue(['rules', index], message);
+  });
 }
 
 function compared(
@@ -80,7 +117,7 @@ function compared(
   return {
     isCompared: true,
     differences: diffLines({ ...result.diff, endingOverlaps: ending }, passkeyFingerprint),
-    overlapWarning: firstLines([...new Set(ending.map(endingOverlapLine))]),
+    overlapWarning: firstLines(ending),
     isWithinOneTenant: isWithin,
     introduced: [
       ...introducedTerms(active.loaded, next.loaded),
@@ -93,7 +130,8 @@ function compared(
   };
 }
 
-function firstLines(lines: readonly string[]): string | undefined {
+function firstLines(ending: readonly EndingOverlap[]): string | undefined {
+  const lines = [...new Set(ending.map(endingOverlapLine))];
   if (lines.length === 0) return undefined;
   const more = lines.length > SHOWN_OVERLAPS ? [`${lines.length - SHOWN_OVERLAPS} more overlaps end`] : [];
   return [...lines.slice(0, SHOWN_OVERLAPS), ...more].join('; ');

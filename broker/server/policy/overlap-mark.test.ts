@@ -92,6 +92,25 @@ it("keeps an overlap through a tenant's changes and restarts, until the platform
   expect(unlimited(await start(policy(['a'])))).toEqual([]);
 });
 
+it("warns at the tenant's rule of an overlap that a change would end", async () => {
+  const { holder } = await standalone(true);
+  const warningsOf = async (text: string) => {
+    const { warnings } = await holder.check(Buffer.from(text), 'p');
+    return warnings.filter(({ message }) => message.includes('overlap'));
+  };
+  expect(await warningsOf(policy(['b', 'a']))).toEqual([]);
+  expect(await warningsOf(policy(['b', 'a']).replace(/shop\/a\b/, 'shop/*'))).toMatchObject([
+    {
+      file: 'p#shop',
+      path: 'rules[1]',
+      message: expect.stringMatching(/ends: shop.a .* a rule of the platform/),
+    },
+  ]);
+  expect(await warningsOf(policy(['a'], 'second'))).toMatchObject([
+    { message: expect.stringContaining("the platform's rule main") },
+  ]);
+});
+
 it('lets no tenant bring back an overlap that it has removed', async () => {
   const { holder } = await standalone(true);
   for (const keys of [['b'], ['a']]) await holder.amend(() => Buffer.from(policy(keys)), OPERATOR);
@@ -113,6 +132,7 @@ it('agrees on every member, and ends no overlap while an older release runs', as
   await a.activate(policy(['a']), 'at-once');
   await a.activate(policy(['a'], 'second'), 'at-once');
   expect(await served(a, b)).toEqual(['a', 'a']);
+  expect((await a.policy.holder.check(Buffer.from(policy(['a'])), 'p')).warnings).toEqual([]);
 
   announceCapabilities(b.member.cluster);
   await a.until(() => hasHeard('features'));

@@ -6,7 +6,7 @@ import type { KnownNames } from '../../../policy/load/lint-rules.ts';
 import { ALICE, hashOf } from '../../../test/fakes/approvals/governance-fixture.ts';
 import { expectAlarm, expectRemedy } from '../../../test/fakes/monitoring/alarms.ts';
 import { FakePolicyLog } from '../../../test/fakes/policy/fake-policy-log.ts';
-import { flawedRule } from '../../../test/fakes/policy/findings.ts';
+import { flawedRule, soundRule } from '../../../test/fakes/policy/findings.ts';
 import { AuditError } from '../../audit/entry/entry.ts';
 import { EDIT_ENTRY } from '../../audit/entry/policy-author.ts';
 import { StateStore } from '../../state/sqlite/database.ts';
@@ -38,13 +38,17 @@ let log: FakePolicyLog;
 let rows: PolicyRows;
 let holder: PolicyHolder | undefined;
 
-async function open(names?: Partial<KnownNames>, compiled?: CompiledPolicy): Promise<PolicyHolder> {
+async function open(
+  names?: Partial<KnownNames>,
+  compiled?: CompiledPolicy,
+  administrators = [ALICE],
+): Promise<PolicyHolder> {
   holder?.close();
   holder = await PolicyHolder.open({
     file,
     history: await PolicyHistory.open(join(directory, 'policies')),
     hold: await RecoveryHold.open(join(directory, 'policies')),
-    administrators: [ALICE],
+    administrators,
     trustDomain: 'example.org',
     compiled,
     audit: log,
@@ -323,6 +327,45 @@ describe('the active policy', () => {
     const held = await open({ peoplePrefix: 'spiffe://example.org/sso', knownKeys: [] });
     expect(await held.ruleIssues()).toMatchObject([{ path: 'rules[0].keys' }]);
     expect(outdatedPolicyAlarms(held.tolerated)).toMatchObject([{ about: ['roles[0].members[0]'] }]);
+  });
+
+  it('starts on an edit that keeps a finding and takes the keys from a new administrator', async () => {
+    const text = (workload: string) => {
+      const limited = {
+        ...soundRule('a'),
+        workloads: [workload],
+        limits: [{ max: 5, per: '1h', by: 'key' }],
+      };
+      return JSON.stringify({ version: 1, rules: [flawedRule('old'), limited] });
+    };
+    const held = await open();
+    await held.adopt(Buffer.from(text(API)), { by: '', differences: [] });
+    expect((await held.tryAdministrators([ALICE, API])).objections).toHaveLength(1);
+    await writeFile(file, text(`${API}-2`));
+    expect((await open(undefined, undefined, [ALICE, API])).tolerated.count).toBe(1);
+    expect(log.entries.at(-1)?.detail?.['differences']).toContainEqual(expect.stringContaining('rule a'));
+  });
+
+  it('raises no alarm for an overlap with a rule that has expired', async () => {
+    const limits = [{ max: 5, per: '1h', by: 'key' }];
+    const expired = { ...soundRule('a'), id: 'expired', limits, 'not-after': '2026-02-01T00:00:00Z' };
+    const text = (...more: object[]) =>
+      JSON.stringify({ version: 1, rules: [soundRule('a'), expired, ...more] });
+    await writeFile(file, text());
+    const held = await open();
+    expect(held.tolerated.count).toBe(0);
+    await held.adopt(Buffer.from(text(soundRule('b'))), { by: '', differences: [] });
+    expect(held.tolerated.count).toBe(0);
+  });
+
+  it('starts after a recovery on a file that restricts a lost key, whose name looks misspelt', async () => {
+    const deny = { id: 'no', effect: 'deny', workloads: [API], keys: ['payments/jwts'], operations: ['all'] };
+    const names = { knownKeys: ['payments/jwt'] };
+    await open(names);
+    await writeFile(file, `${ONE}  - ${JSON.stringify(deny)}\n`);
+    await expect(open(names)).rejects.toThrow('the similar `payments/jwt`');
+    await (await RecoveryHold.open(join(directory, 'policies'))).begin([], hashOf(ONE), hashOf(ONE));
+    expect((await open(names)).current.ruleCount).toBe(2);
   });
 
   it('tolerates the findings of the policy that was active when a recovery lost its text', async () => {

@@ -6,15 +6,9 @@
 import { compileLoadedPolicy } from '../../../policy/decide/compile.ts';
 import type { PolicySet } from '../../../policy/decision.ts';
 import type { GainsByReader } from '../../../policy/diff/gains.ts';
-import { readPolicyChange } from '../../../policy/load/change.ts';
 import { describeCheck, type PolicyCheck } from '../../../policy/load/check.ts';
 import type { KnownNames } from '../../../policy/load/lint-rules.ts';
-import {
-  type LoadedPolicy,
-  loadPolicy,
-  MAX_POLICY_BYTES,
-  type PolicyOptions,
-} from '../../../policy/load/load.ts';
+import { type LoadedPolicy, loadPolicy, MAX_POLICY_BYTES } from '../../../policy/load/load.ts';
 import { formatSourceIssue, PolicyError, type SourceIssue } from '../../../policy/source/source-issue.ts';
 import type { PolicyProposal } from '../../api/control/policy-service.ts';
 import { loadPolicyCode } from '../../api/wire/certificate-code.ts';
@@ -28,19 +22,18 @@ import { WatchedFiles } from '../../common/fs/watched-files.ts';
 import { SerialWork } from '../../common/serial-work.ts';
 import type { Log } from '../../common/telemetry/log.ts';
 import { messageOf } from '../../common/unknown.ts';
-import type { PerTokenKeys } from '../../keys/public-keys.ts';
 import { exactly, type ResponseOf } from '../../proto/message-types.ts';
 import type { KnownPolicy, PolicyStore } from '../../state/tables/policy-rows.ts';
 import {
   type ActivationNote,
   activationEntry,
   governedPolicy,
-  type LoggedPolicy,
   lastActivatedPolicy,
   listActivations,
   type PolicyLog,
   readAnnouncedEdits,
 } from './activations.ts';
+import { type ChangeContext, changeToRead, loadOptions } from './change-context.ts';
 import type { CountKeeper } from './count-keeper.ts';
 import {
   outdatedMessage,
@@ -56,7 +49,8 @@ import {
   requireWritable,
   writePolicyFile,
 } from './history.ts';
-import { LastingOverlaps, NO_OVERLAPS, type OverlapMark, withOverlaps } from './overlap-mark.ts';
+import { LastingOverlaps, type OverlapMark, withOverlaps } from './overlap-mark.ts';
+import { checkAtStart, fileUnlessHeld, keepIfLost } from './policy-at-start.ts';
 import {
   activatePolicy,
   CANNOT_COMPARE_MESSAGE,
@@ -66,7 +60,6 @@ import {
   proposePolicy,
   rethrowAsInvalidRequest,
 } from './policy-pipeline.ts';
-import { profileFindings } from './profile-check.ts';
 import {
   compileInSlices,
   compileWhileServing,
@@ -74,31 +67,20 @@ import {
   type PolicyToRead,
   readPolicy,
 } from './reader.ts';
-import { heldFileMessage, nothingToServeError, type RecoveryHold } from './recovery-hold.ts';
+import { heldFileMessage } from './recovery-hold.ts';
 import { FileRefusal, fallbackAlarm, type RefusalCause, refusalAlarm } from './refusal-alarms.ts';
 
-interface PolicyHolderOptions {
-  readonly file: string;
+interface PolicyHolderOptions extends ChangeContext {
   readonly history: PolicyHistoryStore;
-  readonly hold: RecoveryHold;
-  readonly administrators: readonly string[];
-  readonly trustDomain: string;
   readonly audit: PolicyLog;
   /** Records the active policy in the state, independently of the audit log. */
   readonly store: PolicyStore;
   readonly counts?: CountKeeper | undefined;
-  /** Known keys and workloads, used to warn about rules that match none of them. */
-  readonly names?: (() => Omit<KnownNames, 'trustDomain' | 'evidenceSources'>) | undefined;
-  /** A new policy that requires other evidence is rejected. An active one stays, but the affected rules do not match. */
-  readonly evidenceSources?: KnownNames['evidenceSources'];
-  /** Keys that have different material on each of their tokens. */
-  readonly severalKeys?: (() => readonly PerTokenKeys[]) | undefined;
   /** Provides the approvals that governance requires. Without it, a governed policy cannot change. */
   readonly approvals?: (() => ChangeApprovals | undefined) | undefined;
   /** A policy precompiled by the new process during an upgrade. Used if it turns out to be the active one. */
   readonly compiled?: CompiledPolicy | undefined;
   readonly shared?: SharedStart | undefined;
-  readonly readPolicy?: typeof readPolicy | undefined;
   readonly log: Log;
 }
 
@@ -108,7 +90,7 @@ export interface SharedStart {
   readonly note: ActivationNote;
 }
 
-type HowToRead = Pick<PolicyToRead, 'asksForGain' | 'skipsDiff' | 'lastingOverlaps' | 'keepsOverlaps'>;
+type HowToRead = Pick<PolicyToRead, 'asksForGain' | 'skipsDiff' | 'lastingOverlaps'>;
 
 export interface CompiledPolicy extends WithFirstFindings {
   readonly policy: PolicySet;
@@ -119,7 +101,7 @@ export function compileActivePolicy(
   bytes: Uint8Array,
   names: Pick<PolicyHolderOptions, 'file' | 'administrators' | 'trustDomain'>,
 ): CompiledPolicy {
-  const first = withFirstFindings(loadPolicy(bytes, { ...names, isInForce: true }));
+  const first = withFirstFindings(loadPolicy(bytes, { ...names, now: Date.now(), isInForce: true }));
   return { ...first, policy: compileLoadedPolicy(first.loaded, policyHash(bytes)) };
 }
 
@@ -170,6 +152,8 @@ export class PolicyHolder {
   };
   #isClosed = false;
   readonly #listeners: (() => void)[] = [];
+  /** A cluster replaces this: see `PolicyToRead.keepsOverlaps`. */
+  keepsOverlaps: () => boolean = () => false;
 
   private constructor(options: PolicyHolderOptions, compiled: CompiledPolicy) {
     this.#options = options;
@@ -188,7 +172,7 @@ export class PolicyHolder {
     const names = { file, administrators, trustDomain };
     const last = await lastActivatedPolicy(options.audit, await options.store.known());
     await options.store.settle(last);
-    await keepIfLost(options, last);
+    if (shared === undefined) await keepIfLost(options, last);
     const governed = shared === undefined ? await governedPolicy(last, history) : undefined;
     // During an upgrade, leave the file to `startWatching`, so that a recently saved error cannot stop the service.
     const handedOver = compiled && last && (await history.read(last.hash));
@@ -196,8 +180,8 @@ export class PolicyHolder {
     const bytes = shared?.bytes ?? governed ?? handedOver ?? (await fileUnlessHeld(options, last?.hash));
     const offered =
       compiled?.policy.hash === policyHash(bytes) ? compiled : compileActivePolicy(bytes, names);
-    const { differences = [], mark, counts } = await checkAtStart(options, bytes, last);
-    const chosen = underMark(offered, mark);
+    const change = shared ? undefined : await checkAtStart(options, bytes, last);
+    const chosen = underMark(offered, shared?.note.lastingOverlaps ?? change?.mark);
     const { policy, lastingOverlaps } = chosen;
     await loadPolicyCode(policy);
     await history.keep(bytes);
@@ -206,8 +190,8 @@ export class PolicyHolder {
     holder.#edits = await readAnnouncedEdits(options.audit.reader);
     holder.#superseded = last?.hash;
     if (last?.hash !== policy.hash || last.lastingOverlaps !== lastingOverlaps) {
-      const note = shared?.note ?? { differences, by: '' };
-      await holder.counts?.keep(counts);
+      const note = shared?.note ?? { differences: change?.differences ?? [], by: '' };
+      await holder.counts?.keep(change?.counts);
       await holder.#record({ ...note, before: last?.hash ?? '', policy, lastingOverlaps });
     }
     const mayDiffer = governed !== undefined || holder.isHeld;
@@ -509,7 +493,14 @@ export class PolicyHolder {
       this.#policy.hash,
     );
     const options = { ...change.options, file };
-    const { loaded, omittedFindings } = await this.#parse({ ...change, options, skipsDiff: true });
+    const { mark, rules } = this.#overlaps;
+    const warnsOfOverlaps = this.keepsOverlaps() && mark === undefined ? undefined : rules;
+    const { loaded, omittedFindings } = await this.#parse({
+      ...change,
+      options,
+      warnsOfOverlaps,
+      skipsDiff: true,
+    });
     return describeCheck(loaded, options, omittedFindings);
   }
 
@@ -817,6 +808,7 @@ export class PolicyHolder {
     const reading = await this.#parse({
       ...changeToRead(this.#options, bytes, before, this.#policy.hash),
       lastingOverlaps: this.#overlaps.mark,
+      keepsOverlaps: this.keepsOverlaps(),
       ...how,
     });
     if (reading.gains) this.#compared = { hash: policyHash(bytes), gains: reading.gains };
@@ -857,77 +849,6 @@ export class PolicyHolder {
         this.#options.log('warn', 'policy file was not applied', { error: String(error) });
     }
   }
-}
-
-/** Checks a policy file as a change of the last active policy, if it is one. @throws PolicyError */
-async function checkAtStart(
-  options: PolicyHolderOptions,
-  bytes: Uint8Array,
-  last: LoggedPolicy | undefined,
-): Promise<Partial<Pick<PolicyReadResult, 'differences' | 'counts'>> & { readonly mark: OverlapMark }> {
-  if (options.shared !== undefined) return { mark: options.shared.note.lastingOverlaps };
-  if (last?.hash === policyHash(bytes)) return { mark: last.lastingOverlaps };
-  if (last === undefined) {
-    const { loaded, composed } = readPolicyChange(bytes, undefined, loadOptions(options));
-    const { issues } = loaded.issues.length > 0 ? loaded : await profileFindings(composed, loaded, undefined);
-    if (issues.length > 0) throw new PolicyError(issues);
-    return { mark: NO_OVERLAPS };
-  }
-  const { hash, lastingOverlaps } = last;
-  const stored = await options.history.read(hash);
-  const change = { ...changeToRead(options, bytes, stored, hash), lastingOverlaps };
-  const reading = await (options.readPolicy ?? readPolicy)(change);
-  if (reading.loaded.issues.length === 0) {
-    return { differences: reading.differences, counts: reading.counts, mark: reading.lastingOverlaps };
-  }
-  throw new PolicyError(reading.loaded.issues);
-}
-
-function loadOptions(options: PolicyHolderOptions): PolicyOptions & { readonly now: number } {
-  const { file, administrators, trustDomain, evidenceSources, names } = options;
-  return { file, administrators, trustDomain, evidenceSources, now: Date.now(), ...names?.() };
-}
-
-/** @param active the hash of this broker's policy, which may be a recovery's fallback */
-function changeToRead(
-  options: PolicyHolderOptions,
-  bytes: Uint8Array,
-  before: Uint8Array | undefined,
-  active: string,
-): PolicyToRead {
-  const latest = options.hold.latest(active);
-  const wasActive = latest !== active && latest === policyHash(bytes);
-  const given = loadOptions(options);
-  const countHistory = options.counts?.history(given.now);
-  return { bytes, before, wasActive, options: { ...given, countHistory }, several: options.severalKeys?.() };
-}
-
-/** Returns the policy file, or the stored policy if a recovery holds the file back. @throws StateError */
-export async function fileUnlessHeld(
-  {
-    file,
-    history,
-    hold,
-  }: Pick<PolicyHolderOptions, 'file' | 'hold'> & { history: Pick<PolicyHistoryStore, 'read'> },
-  active = '',
-): Promise<Uint8Array> {
-  const bytes = await readPolicyFile(file);
-  if (!hold.holds(policyHash(bytes), active)) return bytes;
-  const stored = await history.read(active);
-  if (stored === undefined) throw nothingToServeError(file, hold.latest(active));
-  return stored;
-}
-
-/** A restored state lacks a policy that is newer than its backup. The file stands in only if it has that very text. */
-async function keepIfLost(
-  { file, history, shared }: PolicyHolderOptions,
-  last: KnownPolicy | undefined,
-): Promise<void> {
-  if (shared !== undefined || !last?.isGoverned) return;
-  const { hash } = last;
-  if ((await history.list()).has(hash)) return;
-  const bytes = await readPolicyFile(file).catch(() => undefined);
-  if (bytes !== undefined && policyHash(bytes) === hash) await history.keep(bytes);
 }
 
 const UNAPPLIED_CHANGE_MESSAGE =

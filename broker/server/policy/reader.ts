@@ -28,8 +28,12 @@ export interface PolicyToRead {
   /** True if a running member of the cluster would serve every overlap, so that the others must too. */
   readonly keepsOverlaps?: boolean;
   readonly skipsDiff?: boolean;
+  /** Tenants' rules whose overlaps last in `before`. Each overlap that the change ends becomes a warning. */
+  readonly warnsOfOverlaps?: ReadonlySet<string> | undefined;
   /** True for the policy that was active until a recovery lost its text. Its own findings are tolerated. */
   readonly wasActive?: boolean;
+  /** True after a recovery, which may have lost its activation. Findings that it can have got since are tolerated. */
+  readonly mayHaveBeenActive?: boolean;
   /** Keys that have different material on each of their tokens. */
   readonly several?: readonly PerTokenKeys[] | undefined;
   readonly asksForGain?: boolean;
@@ -111,7 +115,7 @@ export async function compileWhileServing(
   names: Pick<PolicyOptions, 'file' | 'administrators' | 'trustDomain'>,
   { lastingOverlaps }: { readonly lastingOverlaps?: OverlapMark } = { lastingOverlaps: NO_OVERLAPS },
 ): Promise<WithFirstFindings & { readonly policy: PolicySet }> {
-  const options = { ...names, isInForce: true };
+  const options = { ...names, now: Date.now(), isInForce: true };
   if (bytes.length <= MAX_INLINE_BYTES) {
     const first = withFirstFindings(withOverlaps(loadPolicy(bytes, options), lastingOverlaps));
     return { ...first, policy: compileLoadedPolicy(first.loaded, policyHash(bytes)) };

@@ -16,6 +16,8 @@ import { afterEach, beforeEach, describe, expect, it } from 'vitest';
 import { ALICE, ONE as GOVERNED, hashOf, People } from '../../../test/fakes/approvals/governance-fixture.ts';
 import { SMALLEST_CONFIG } from '../../../test/fakes/instance/smallest-config.ts';
 import { commandsOf, expectAlarm } from '../../../test/fakes/monitoring/alarms.ts';
+import { flawedRule, soundRule } from '../../../test/fakes/policy/findings.ts';
+import { ruleOf, withTenants } from '../../../test/fakes/policy/tenant-policy.ts';
 import { warningsOf } from '../../common/alarms/alarm.ts';
 import { KeyCatalog } from '../../keys/key-catalog.ts';
 import { Replica } from '../../state/cluster/replica.ts';
@@ -28,6 +30,7 @@ import { LogRows } from '../../state/tables/log-rows.ts';
 import { PolicyRows } from '../../state/tables/policy-rows.ts';
 import { acceptLog } from '../backup/accept-log.ts';
 import { createBackup } from '../backup/create.ts';
+import { discardHistory } from '../backup/discard-history.ts';
 import { leaveCluster } from '../backup/leave-cluster.ts';
 import type { RestoreOptions } from '../backup/reports.ts';
 import { restore } from '../backup/restore.ts';
@@ -338,5 +341,94 @@ describe("a former member's state", () => {
     await restoreWith(LATER, { log: at('old-log') });
     expect(await start()).toEqual(green(LATER));
     expect(clusterPolicyIn(store)).toBeUndefined();
+  });
+});
+
+/** Makes the policy active without the checks of a change, as an older release did. */
+async function inherit(text: string): Promise<void> {
+  putFile(text);
+  await holder.adopt(Buffer.from(text), { by: '', differences: [] });
+}
+
+describe('a policy with findings', () => {
+  const flawed = (...more: object[]) => JSON.stringify({ version: 1, rules: [flawedRule('old'), ...more] });
+  const rotating = (date: string, ...rules: object[]) => {
+    const rotation = { every: '90d', windows: [{ zone: 'UTC', dates: [date] }] };
+    return JSON.stringify({ version: 1, rules, keys: [{ id: 'dated', keys: ['k'], rotation }] });
+  };
+  const PASSED = '2026-03-01';
+
+  async function discardWith(file: string): Promise<void> {
+    await stop();
+    putFile(file);
+    for (const name of ['state', 'audit']) {
+      remove(name);
+      mkdirSync(at(name), { mode: 0o700 });
+    }
+    await discardHistory({ configPath, reason: 'lost', isNothingLost: false });
+  }
+
+  it.each([
+    ['a restore', () => backUp().then(() => restoreWith(flawed()))],
+    ['leaving a cluster', () => joinCluster(flawed()).then(() => leaveWith(flawed()))],
+    ['discarding the history', () => discardWith(flawed())],
+  ])('serves after %s, and only a new finding stops a start', async (_, recover) => {
+    await inherit(flawed());
+    await recover();
+    putFile(flawed(flawedRule('new')));
+    await expect(start()).rejects.toThrow('`new`');
+    putFile(flawed());
+    expect(await start()).toEqual(green(flawed()));
+    expect([holder.tolerated.count, holder.isHeld]).toEqual([1, false]);
+    expect(await apply(flawed(soundRule('more')))).toEqual(green(flawed(soundRule('more'))));
+  });
+
+  it('takes a start and an unrelated change after its rotation dates have run out', async () => {
+    await inherit(rotating(PASSED));
+    expect(await start()).toEqual(green(rotating(PASSED)));
+    expect(holder.tolerated.count).toBe(1);
+    await apply(rotating(PASSED, soundRule('a')));
+    putFile(rotating(PASSED, soundRule('b')));
+    expect(await start()).toEqual(green(rotating(PASSED, soundRule('b'))));
+  });
+
+  it('starts after a restore on a newer file whose rotation dates have run out since', async () => {
+    await backUp();
+    await restoreWith(rotating(PASSED));
+    expect(await start()).toEqual(green(rotating(PASSED)));
+    expect(holder.tolerated.count).toBe(1);
+    await expect(apply(rotating('2026-03-02'))).rejects.toThrow('never opens again');
+  });
+});
+
+describe("a tenant's overlap with the platform", () => {
+  const main = ruleOf('shop', { id: 'main', limits: [{ max: 9, per: '1h', by: 'key' }] });
+  const overlapping = (description = '') => {
+    const shop = { rules: [ruleOf('shop', description === '' ? {} : { description })] };
+    return Buffer.from(withTenants({ platform: { rules: [main] }, shop })).toString();
+  };
+
+  it.each([
+    ['lasts if an older release activated it', () => inherit(overlapping()), ['shop.signs']],
+    [
+      "lasts through the tenant's later change",
+      () => inherit(overlapping('first')).then(() => apply(overlapping())),
+      ['shop.signs'],
+    ],
+    ['does not last if this release activated it', () => apply(overlapping()), []],
+  ])('after leaving a cluster, %s', async (_, prepare, lasting) => {
+    await prepare();
+    await joinCluster(overlapping());
+    await leaveWith(overlapping());
+    await start();
+    expect([...holder.overlaps.rules]).toEqual(lasting);
+  });
+
+  it('does not last after a restore if no checkpoint covers its activation', async () => {
+    await inherit(overlapping());
+    await backUp();
+    await restoreWith(overlapping());
+    await start();
+    expect([...holder.overlaps.rules]).toEqual([]);
   });
 });

@@ -63,3 +63,19 @@ it('every member prepares a stage that keeps a finding, and an aborted correctio
     expect(b.policy.holder.tolerated.count).toBe(1);
   }
 });
+
+it('a correction that fails on its canary is rolled back, although that brings the finding back', async () => {
+  await using all = new PolicyCluster(policy());
+  const [a, b] = await upgraded(all);
+  await b.activate(policy(), { ...PLAN, minRequests: 10 });
+  await Promise.all([a, b].map((one) => one.until(() => one.policy.stage()?.state === 'holding')));
+  expect(b.policy.holder.tolerated.count).toBe(0);
+  for (let i = 0; i < 100; i++) {
+    a.policy.count('Sign', undefined, 1);
+    b.policy.count('Sign', 'POLICY_DENIED', 1);
+  }
+  all.now += PLAN.holdMs;
+  await b.until(() => b.policy.stage()?.state === 'went-back' && b.hash === hashOf(policy(OLD)));
+  expect(b.policy.holder.tolerated.count).toBe(1);
+  expect(b.policy.alarms()).toEqual([]);
+});

@@ -60,6 +60,7 @@ export class ClusterPolicyChanges {
   constructor(options: ClusterPolicyChangesOptions, follower: PolicyFollower) {
     this.#options = options;
     this.#follower = follower;
+    options.holder.keepsOverlaps = () => membersWithout(options.cluster, 'tenant overlaps').length > 0;
   }
 
   /** @throws Failure REQUEST_INVALID listing every error in the policy; STATE_UNAVAILABLE */
@@ -204,12 +205,8 @@ export class ClusterPolicyChanges {
   }
 
   async #read(bytes: Uint8Array, { hash, lastingOverlaps }: Activation): Promise<PolicyReadResult> {
-    const { texts, holder, cluster } = this.#options;
-    const keepsOverlaps = membersWithout(cluster, 'tenant overlaps').length > 0;
-    const reading = await holder.examine(bytes, await texts.activated(hash), {
-      lastingOverlaps,
-      keepsOverlaps,
-    });
+    const { texts, holder } = this.#options;
+    const reading = await holder.examine(bytes, await texts.activated(hash), { lastingOverlaps });
     if (reading.loaded.issues.length > 0) return reading;
     // Only for a new term, so that a member that has not started yet never blocks other changes.
     for (const term of reading.introduced ?? []) requireCapability(this.#options.cluster, term);
