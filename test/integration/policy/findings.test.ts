@@ -12,6 +12,7 @@ import { type RunningInstance, serveInstance, startInstance } from '../../fakes/
 import { PAYMENTS, workload } from '../../fakes/instance/instance-clients.ts';
 import { editYaml } from '../../fakes/instance-config.ts';
 import { EDIT, flawedRule, LENIENT, soundRule, withRule } from '../../fakes/policy/findings.ts';
+import { openConsole } from '../audit/access-histories/console.ts';
 
 const OLD = flawedRule('old-flaw');
 const SHOP = {
@@ -92,13 +93,28 @@ it.each([
   `policy explain --workload ${PAYMENTS} --key payments/jwt --operation sign --algorithm ES256`,
   `policy explain --policy policy.yaml --workload ${PAYMENTS} --key payments/jwt --operation sign --algorithm ES256`,
   'policy simulate policy.yaml',
+  'policy suggest',
+  'policy test cases.yaml --policy policy.yaml',
   `policy blast-radius ${PAYMENTS}`,
   'audit access-review',
   'audit access-review --policy policy.yaml',
   'tenants compose policy.yaml shop=shop.yaml --out composed.yaml',
 ])('`%s` still reads the policy', async (line) => {
   put('shop.yaml', tenantFile(SHOP_RULES));
+  const asked = { workload: PAYMENTS, key: 'payments/jwt', operation: 'sign', algorithm: 'ES256' };
+  put('cases.yaml', JSON.stringify({ version: 1, cases: [{ name: 'signs', ...asked, expect: 'allow' }] }));
   await succeeds(line);
+});
+
+it('the console still reads the policy', async () => {
+  await using page = await openConsole(directory);
+  const changes = await page.changes({ since: '1d', until: new Date().toISOString() });
+  expect(changes.size).toBeGreaterThan(0);
+});
+
+it('`audit posture` still reads the policy', async () => {
+  const { out } = await lastmile('audit posture --format json');
+  expect(out).toContain('old-flaw');
 });
 
 /** Each offers a whole policy, and returns what it printed if that was refused. */
@@ -116,6 +132,12 @@ const PATHS: Record<string, (text: string) => Promise<string | undefined>> = {
     put('policy.yaml', text);
     const { printed } = await lastmile('policy reload');
     return (await activeHash()) === hashOf(text) ? undefined : printed;
+  },
+  async 'config check'(text) {
+    put('next.yaml', text);
+    put('next-config.yaml', `${read('lastmile.yaml').replace(/^policy:.*\n/m, '')}policy: next.yaml\n`);
+    const { code, printed } = await lastmile('config check next-config.yaml');
+    return code === 0 ? undefined : printed;
   },
   async 'a start'(text) {
     const active = read('policy.yaml');
@@ -146,6 +168,25 @@ describe.each(Object.keys(PATHS).entries().toArray())('path %i, %s,', (i, path) 
   });
 });
 
+it("`config check` judges the policy file by the broker's keys", async () => {
+  const deny = {
+    id: 'no',
+    effect: 'deny',
+    workloads: [PAYMENTS],
+    keys: ['payments/jwts'],
+    operations: ['all'],
+  };
+  expect(await PATHS['config check'](withRule(read('policy.yaml'), deny))).toContain(
+    'the similar `payments/jwt`',
+  );
+});
+
+it('a live upgrade keeps the policy and its alarms', async () => {
+  await succeeds('upgrade --reason test');
+  await expectService();
+  expect(await alarms()).toHaveLength(2);
+});
+
 it('the file watcher takes an unrelated change', async () => {
   const text = withRule(read('policy.yaml'), soundRule('watched'));
   put('policy.yaml', text);
@@ -157,6 +198,7 @@ it.each([
   'workload add job --key payments/jwt --allow sign',
   'workload remove job',
   'client add carol --role auditors',
+  'client remove carol --reason test',
 ])('`%s` edits the policy', async (line) => {
   await succeeds(line);
   expect(await activeHash()).toBe(hashOf(read('policy.yaml')));

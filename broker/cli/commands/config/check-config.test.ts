@@ -1,11 +1,17 @@
-import { generateKeyPairSync } from 'node:crypto';
-import { mkdtempSync, rmSync, truncateSync, writeFileSync } from 'node:fs';
+import { generateKeyPairSync, randomUUID } from 'node:crypto';
+import { mkdirSync, mkdtempSync, rmSync, truncateSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { afterAll, beforeEach, expect, it, onTestFinished, vi } from 'vitest';
+import { afterAll, beforeEach, describe, expect, it, onTestFinished, vi } from 'vitest';
 import { textForms } from '../../../../test/fakes/commands/text-forms.ts';
 import { SMALLEST_CONFIG } from '../../../../test/fakes/instance/smallest-config.ts';
 import { createTestPki } from '../../../../test/fakes/pki.ts';
+import { flawedRule, soundRule } from '../../../../test/fakes/policy/findings.ts';
+import { PolicyHistory } from '../../../server/policy/history.ts';
+import { RecoveryHold } from '../../../server/policy/recovery-hold.ts';
+import { Replica } from '../../../state/cluster/replica.ts';
+import { openState } from '../../../state/open-state.ts';
+import { PolicyRows } from '../../../state/tables/policy-rows.ts';
 import { checkConfig } from './check-config.ts';
 
 const directory = mkdtempSync(join(tmpdir(), 'lastmile-check-'));
@@ -103,3 +109,79 @@ it.runIf(process.getuid?.() === 0)(
     await expect(warnings()).rejects.toThrow('user id 4712 cannot read');
   },
 );
+
+describe('the policy file gets the verdict of the next start', () => {
+  const state = join(directory, 'state');
+  const policy = (...rules: object[]) => JSON.stringify({ version: 1, rules });
+  const OLD = flawedRule('old-flaw');
+  const NEW = flawedRule('new-flaw');
+
+  /** Leaves the state open, as a running broker does. */
+  async function activate(text: string, isGoverned = false) {
+    mkdirSync(state, { mode: 0o700 });
+    const store = await openState(state);
+    onTestFinished(() => {
+      store.close();
+      rmSync(state, { recursive: true });
+    });
+    const history = await PolicyHistory.open(join(state, 'policies'));
+    const hash = await history.keep(Buffer.from(text));
+    new PolicyRows(store).settle({ hash, isGoverned });
+    return { store, history, hash };
+  }
+
+  function offer(text: string) {
+    put('policy.yaml', text);
+    return warnings();
+  }
+
+  it('fails for any finding before the first start', async () => {
+    await expect(offer(policy(OLD))).rejects.toThrow('`old-flaw`');
+  });
+
+  it('fails only for a finding that the active policy lacks, even if an earlier one had it', async () => {
+    const { history } = await activate(policy(OLD));
+    await history.keep(Buffer.from(policy(OLD, NEW)));
+    for (const text of [policy(OLD), policy(soundRule('more'), OLD)]) {
+      expect(await offer(text)).toEqual([expect.stringContaining('`old-flaw`')]);
+    }
+    await expect(offer(policy(OLD, NEW))).rejects.toThrow(/^[^\n]*`new-flaw`[^\n]*$/);
+  });
+
+  it('fails for an edit that would reset a count', async () => {
+    const limited = (by: string) => policy({ ...soundRule('a'), limits: [{ max: 5, per: '1h', by }] });
+    await activate(limited('key'));
+    await expect(offer(limited('workload'))).rejects.toThrow('epoch');
+  });
+
+  it.each<[string, () => Promise<unknown>]>([
+    ['under governance', () => activate(policy(), true)],
+    ['in a cluster', async () => new Replica((await activate(policy())).store).found('cluster')],
+    [
+      'while a recovery holds the file back',
+      async () => {
+        const { history, hash } = await activate(policy());
+        const superseded = await history.keep(Buffer.from(policy(NEW)));
+        await (await RecoveryHold.open(join(state, 'policies'))).begin([superseded], hash, hash);
+      },
+    ],
+  ])('only warns %s, where a start ignores the file', async (_, prepare) => {
+    await prepare();
+    expect(await offer(policy(NEW))).toEqual([expect.stringContaining('`new-flaw`')]);
+  });
+
+  it("only warns on a machine without the broker's data", async () => {
+    put('lastmile.yaml', `${FILES['lastmile.yaml']}\ndata_id: "${randomUUID()}"`);
+    expect(await offer(policy(NEW))).toContainEqual(expect.stringContaining('`new-flaw`'));
+  });
+
+  it('says so if it cannot read the state', async () => {
+    mkdirSync(state, { mode: 0o700 });
+    onTestFinished(() => rmSync(state, { recursive: true }));
+    put('state/state.db', 'no database');
+    expect(await offer(policy(NEW))).toEqual([
+      expect.stringContaining('cannot compare it with the active policy'),
+      expect.stringContaining('`new-flaw`'),
+    ]);
+  });
+});

@@ -1,12 +1,8 @@
-/** Validates lastmile.yaml and the files it refers to, without opening the state, the audit log, a token or a PIN. */
+/** Validates lastmile.yaml and the files it refers to, without locking the state, or opening the audit log, a token or a PIN. */
 
 import { createPrivateKey, X509Certificate } from 'node:crypto';
-import { loadPolicy } from '../../../../policy/load/load.ts';
-import { issuesOf } from '../../../../policy/source/finding.ts';
-import { MAX_ISSUES } from '../../../../policy/source/report.ts';
-import { formatSourceIssue, PolicyError, type SourceIssue } from '../../../../policy/source/source-issue.ts';
+import { PolicyError, type SourceIssue } from '../../../../policy/source/source-issue.ts';
 import { warningsOf } from '../../../common/alarms/alarm.ts';
-import { lastmile } from '../../../common/command-hint.ts';
 import { missingFilesOf } from '../../../common/config/file-checks.ts';
 import type { ConfiguredPath } from '../../../common/config/paths.ts';
 import { pemCertificates, unusedSuffix } from '../../../common/text/pem.ts';
@@ -20,7 +16,6 @@ import {
   type LastmileConfig,
   loadCandidateConfig,
 } from '../../../server/config/config.ts';
-import { readPolicyFile } from '../../../server/policy/history.ts';
 import { dataIdMismatch, mayBeJoining } from '../../../server/recovery/data-id.ts';
 import {
   checkCollateral,
@@ -32,6 +27,7 @@ import { MAX_FILE_BYTES } from '../../../server/reload/reloadable-file-set.ts';
 import { parseStatementTrust } from '../../../server/reload/statement-files.ts';
 import { TlsReloader } from '../../../server/reload/tls-reloader.ts';
 import { sealedPinAlarms } from '../../../server/status/sealed-pins.ts';
+import { checkPolicyFile } from './check-policy-file.ts';
 import { checkStartup } from './check-startup.ts';
 
 /**
@@ -129,18 +125,6 @@ async function checkFile(
       // Read by `loadConfig` or `TlsReloader`, read only by a token worker, or not an input file.
       return [];
   }
-}
-
-/** Findings only warn, because this check cannot tell whether the active policy has them too. */
-async function checkPolicyFile(file: string, config: LastmileConfig): Promise<readonly string[]> {
-  const { administrators, trustDomain, peopleCa } = config;
-  const options = { file, administrators, trustDomain, peoplePrefix: peopleCa?.prefix, isInForce: true };
-  const { issues, tolerated } = loadPolicy(await readPolicyFile(file), options);
-  if (issues.length > 0) throw new PolicyError(issues);
-  const findings = issuesOf(tolerated);
-  const first = findings.slice(0, MAX_ISSUES).map(formatSourceIssue);
-  const rest = findings.length - first.length;
-  return rest === 0 ? first : [...first, `and ${rest} more, which ${lastmile`policy check ${file}`} prints`];
 }
 
 function parsed(problem: string, parse: () => unknown): void {
