@@ -72,15 +72,16 @@ function addDiff(policy: Command, context: CliContext): void {
         await readFileBytes(context, old, MAX_POLICY_BYTES),
         await readFileBytes(context, next, MAX_POLICY_BYTES),
       ];
+      const now = Date.now();
       // Both may have been active under a release with fewer checks.
-      const oldText = readActivePolicy(before, { file: old });
-      const newText = readActivePolicy(after, { file: next });
-      const result = diffPolicyTexts(oldText, newText, undefined, Date.now());
+      const oldText = readActivePolicy(before, { file: old, now });
+      const newText = readActivePolicy(after, { file: next, now });
+      const result = diffPolicyTexts(oldText, newText, undefined, now);
       if (!result.ok) throw invalidFileError(result.issues[0]?.file ?? next, result.issues);
-      for (const issue of changeRefusals(oldText, newText, { file: next }).slice(0, MAX_ISSUES)) {
+      for (const issue of changeRefusals(oldText, newText, { file: next, now }).slice(0, MAX_ISSUES)) {
         context.warn?.(`a broker refuses this change: ${formatSourceIssue(issue)}`);
       }
-      const ending = endingOverlaps(oldText, newText, Date.now());
+      const ending = endingOverlaps(oldText, newText, now);
       const diff = ending.length === 0 ? result.diff : { ...result.diff, endingOverlaps: ending };
       const text = diffLines(diff, passkeyFingerprint)
         .map((line) => `${printable(line)}\n`)

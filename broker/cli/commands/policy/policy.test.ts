@@ -1,7 +1,11 @@
+import { generateKeyPairSync } from 'node:crypto';
 import { writeFileSync } from 'node:fs';
 import { afterAll, beforeAll, beforeEach, describe, expect, it } from 'vitest';
+import { makeLogSigner } from '../../../../test/fakes/audit/log-signer.ts';
+import { jwsVoter } from '../../../../test/fakes/bundle-voters.ts';
 import { CommandLine } from '../../../../test/fakes/commands/command-line.ts';
 import { refusal } from '../../../../test/fakes/network/fake-broker.ts';
+import { soundRule } from '../../../../test/fakes/policy/findings.ts';
 
 let shell: CommandLine;
 beforeAll(async () => {
@@ -18,6 +22,36 @@ rules:
     keys: ["payments/jwt"]
     operations: [sign]
 `;
+
+  it('diff judges a change at the present time, as a broker does', async () => {
+    const rotation = { every: '90d', windows: [{ zone: 'UTC', dates: ['2026-03-01'] }] };
+    writeFileSync(shell.path('old.yaml'), RIGHT);
+    writeFileSync(
+      shell.path('new.yaml'),
+      `${RIGHT}keys: ${JSON.stringify([{ id: 'k', keys: ['k'], rotation }])}`,
+    );
+    const { err } = await shell.run(['policy', 'diff', 'old.yaml', 'new.yaml']);
+    expect(err).toMatch(/a broker refuses this change: .*never opens again/);
+  });
+
+  it("trust writes a gate's file from a policy with a finding", async () => {
+    const quorum = { approvals: 1, of: 'leads', within: '1h' };
+    const policy = {
+      version: 1,
+      approvers: [{ id: 'anna', spiffeId: 'none', keys: [jwsVoter().key] }],
+      groups: { leads: ['anna'] },
+      rules: [soundRule('a'), { ...soundRule('a'), id: 'votes', quorum }],
+    };
+    writeFileSync(shell.path('gate.yaml'), JSON.stringify(policy));
+    const { publicKey } = generateKeyPairSync('ed25519');
+    writeFileSync(shell.path('a.pem'), publicKey.export({ format: 'pem', type: 'spki' }));
+    const line = 'policy trust gate.yaml --key app/a --public-key a.pem --verifier-key';
+    expect(await shell.run([...line.split(' '), makeLogSigner('a').verifierKey])).toMatchObject({
+      code: 0,
+      out: expect.stringContaining('id: votes'),
+      err: expect.stringContaining('only if its active policy has it'),
+    });
+  });
 
   it('check reports a valid policy, or the position of each error', async () => {
     writeFileSync(shell.path('policy.yaml'), RIGHT);
