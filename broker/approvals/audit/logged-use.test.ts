@@ -124,6 +124,16 @@ describe('verifyApprovalUse', () => {
       ]);
   });
 
+  it('rejects an approval that lacks the seats of the rule that its use was joined with', async () => {
+    const change: Change = ({ use }) => Object.assign(use['inputs'], { joined: ['shop.votes'] });
+    const quorumOf = (rule: string) =>
+      rule === 'shop.votes' ? { ...QUORUM, approvals: 1, groups: ['shop.leads'] } : QUORUM;
+    const evidence = { policy: { policy: fixture.policy, quorumOf } };
+    const leaf = await pay();
+    expect(await check(leaf, { evidence })).toEqual([]);
+    expect(await check(leaf, { change, evidence })).not.toEqual([]);
+  });
+
   it('rejects an audit entry with an encryption context that was not approved', async () => {
     const change: Change = ({ use }) => Object.assign(use['inputs'], { encryption: { customer: 'acme' } });
     expect(await check(await pay(), { change })).toEqual(['the approval request differs in: context']);

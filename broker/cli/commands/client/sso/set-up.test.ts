@@ -6,6 +6,7 @@ import { afterAll, beforeEach, expect, it } from 'vitest';
 import { stringify } from 'yaml';
 import { CommandLine } from '../../../../../test/fakes/commands/command-line.ts';
 import { SMALLEST_CONFIG } from '../../../../../test/fakes/instance/smallest-config.ts';
+import { flawedRule } from '../../../../../test/fakes/policy/findings.ts';
 import { profileOf } from '../../../../../test/fakes/policy/tenant-policy.ts';
 import { createTrustAnchor } from '../../../../server/ca/trust-anchor.ts';
 import { policyHash } from '../../../../server/policy/history.ts';
@@ -143,6 +144,11 @@ it('gives no login the power to choose the policy', async () => {
   expect(await refusal('--role', 'b=all')).toContain('which a login cannot hold');
   activate({ roles: [{ ...role, members: [`${DOMAIN}/sso/**`] }] });
   expect(await refusal()).toContain('as powerful as an administrator');
+});
+
+it('keeps a finding that the active policy has', async () => {
+  activate({ rules: [RULE, flawedRule('old-flaw')] });
+  expect(await run('--dry-run')).toMatchObject({ code: 0 });
 });
 
 it("does not trust a file with another key's certificate", async () => {
