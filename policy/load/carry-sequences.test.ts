@@ -61,14 +61,14 @@ function* accepted(policies: readonly LoadedPolicy[]) {
   }
 }
 
-function forSequences(by: string, check: (policies: readonly LoadedPolicy[]) => void): void {
+async function forSequences(by: string, check: (policies: readonly LoadedPolicy[]) => void): Promise<void> {
   const sequences = fc.array(shapes, { minLength: 2, maxLength: 6 });
-  const property = fc.property(sequences, (all) => check(all.map((shape) => policyOf(shape, by))));
-  fc.assert(property, { seed: 132, numRuns: 100 });
+  const property = fc.asyncProperty(sequences, async (all) => check(all.map((shape) => policyOf(shape, by))));
+  await fc.assert(property, { seed: 132, numRuns: 100 });
 }
 
-it.each(['limits', 'guards'] as const)("a workload's %s count all of its earlier uses", (list) => {
-  forSequences('workload', (policies) => {
+it.each(['limits', 'guards'] as const)("a workload's %s count all of its earlier uses", async (list) => {
+  await forSequences('workload', (policies) => {
     const ledger = new Map(WORKLOADS.map((workload) => [workload, new Set<string>()]));
     for (const { after, countHistory } of accepted(policies)) {
       for (const [workload, charged] of ledger) {
@@ -82,8 +82,8 @@ it.each(['limits', 'guards'] as const)("a workload's %s count all of its earlier
   });
 });
 
-it.each(['workload', 'key'])('each accepted edit of limits by %s can be rolled back', (by) => {
-  forSequences(by, (policies) => {
+it.each(['workload', 'key'])('each accepted edit of limits by %s can be rolled back', async (by) => {
+  await forSequences(by, (policies) => {
     for (const { before, after, countHistory } of accepted(policies)) {
       expect(planCarry(after, before, { countHistory, now: NOW }).refusals).toEqual([]);
     }
