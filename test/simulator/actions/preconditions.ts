@@ -122,7 +122,7 @@ export const PRECONDITIONS: Readonly<Record<string, Precondition>> = {
   'remove-person': canWrite,
   'offer-overlap': isHealthy,
   'declare-alternative': canWrite,
-  'rename-rules': canWrite,
+  'rename-rules': all(canWrite, ({ model }) => model.restrictions.subjects('freeze rule').length === 0),
   'name-limits': canWrite,
   'try-dry-run': isHealthy,
   'delete-typed-rule': isHealthy,
