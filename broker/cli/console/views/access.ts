@@ -1,5 +1,6 @@
 /** The Access view: who holds power now, and the changes of access in the period. */
 
+import { escapedTerms } from '../../../../policy/load/lacking-terms.ts';
 import { ADMINISTRATORS_ROLE, type LoadedRole } from '../../../../policy/load/load-roles.ts';
 import type { AccessModel, Approval, Guarded, Identity } from '../../../../policy/review/access-model.ts';
 import { keysOf } from '../../../../policy/review/key-users.ts';
@@ -141,9 +142,25 @@ function approverBlocks(model: AccessModel): Block[] {
   return table(model.approvals(), 'No rule needs approval.', {
     Rule: ({ rule }) => [code(rule), model.frozen.has('rule', rule) ? [' ', FROZEN] : ''],
     Guards: ({ rule }) => guardedCell(model.guardedBy(rule)),
-    Quorum: ({ quorum, canBeMet }) => [quorum, canBeMet ? '' : [' ', { text: 'cannot be met', tone: 'bad' }]],
+    Quorum: ({ rule, quorum, canBeMet }) => [
+      quorum,
+      canBeMet ? '' : [' ', { text: 'cannot be met', tone: 'bad' }],
+      quorumExceptions(model, rule),
+    ],
     Approvers: ({ approvers }) => joined(approvers.map(approverCell)),
   });
+}
+
+/** Names the alternatives of a rule that lack its quorum. */
+function quorumExceptions(model: AccessModel, id: string): Inline {
+  const rule = model.ruleNamed(id);
+  if (rule?.alternatives === undefined) return '';
+  const exceptions = rule.alternatives
+    .flatMap((other) => model.ruleNamed(other) ?? [])
+    .filter((other) => escapedTerms(rule, other).includes('quorum'));
+  if (exceptions.length === 0) return '';
+  const names = firstOf(exceptions.map((other) => code(other.id)));
+  return [' ', { text: 'not needed', tone: 'warning' }, ' under ', names];
 }
 
 function guardedCell({ actions, keys }: Guarded): Inline {

@@ -1,5 +1,7 @@
 /** The Key view's panels on what a use must pass now: approvals, networks, time windows and budgets. */
 
+import type { Limit } from '../../../../policy/decision.ts';
+import { escapedTerms } from '../../../../policy/load/lacking-terms.ts';
 import type { LoadedLifecycleRule } from '../../../../policy/load/load-quorum.ts';
 import type { LoadedRule } from '../../../../policy/load/load-rule.ts';
 import { describeRate } from '../../../../policy/rule/describe-limit.ts';
@@ -20,6 +22,7 @@ import * as part from './parts.ts';
 import type { ReadClient } from './view.ts';
 
 const MAX_REQUESTS = 20;
+const LIST = new Intl.ListFormat('en-GB');
 const NO_ANSWER = notice('warning', 'The broker did not answer for this key.');
 
 export async function waitingRequests(client: ReadClient, key: string): Promise<Block[]> {
@@ -76,8 +79,10 @@ export function quorumsAndWindows(
   now: number,
 ): Block[] {
   const blocks: Block[] = [];
+  const byId = new Map(rules.map((rule) => [rule.id, rule]));
   for (const rule of rules) {
-    const terms = termsOf(rule, now);
+    const alternatives = (rule.alternatives ?? []).flatMap((id) => byId.get(id) ?? []);
+    const terms = [...termsOf(rule, now), ...alternatives.map((other) => alternativeField(rule, other))];
     if (terms.length === 0) continue;
     blocks.push(fields([[rule.effect === 'deny' ? 'Deny rule' : 'Rule', code(rule.id)], ...terms]));
   }
@@ -95,7 +100,7 @@ export function quorumsAndWindows(
     : [paragraph('No rule for this key has a quorum, networks, a time window or a limit.')];
 }
 
-function termsOf({ effect, dynamic, alternatives = [] }: LoadedRule, now: number): Fields {
+function termsOf({ effect, dynamic }: LoadedRule, now: number): Fields {
   if (dynamic === undefined) return [];
   const { quorum, networks = [], schedule, limits, observeUntil, isEmergency, exceptsEmergency } = dynamic;
   const timeOf = (ms: number | undefined): string => (ms === undefined ? '' : formatTime(ms));
@@ -109,9 +114,21 @@ function termsOf({ effect, dynamic, alternatives = [] }: LoadedRule, now: number
     ['Not before', timeOf(schedule.notBefore)],
     ['Not after', timeOf(schedule.notAfter)],
     ['Now', isAlwaysOpen(schedule) ? '' : scheduleState(effect, isOpenAtInstant(schedule, now))],
-    ...limits.map((limit) => ['Limit', `${describeRate(limit)}, by ${limit.by}`] as const),
-    ['Alternatives', alternatives.join(', ')],
+    ...limits.map((limit) => ['Limit', limitText(limit)] as const),
   ]);
+}
+
+function limitText(limit: Limit): Inline {
+  const rate = `${describeRate(limit)}, by ${limit.by}`;
+  return limit.name === undefined ? rate : [rate, ', named ', code(limit.name)];
+}
+
+function alternativeField(rule: LoadedRule, other: LoadedRule): Fields[number] {
+  const serves = [code(other.id), ' may serve requests of this rule'];
+  const lacks = escapedTerms(rule, other);
+  if (lacks.length === 0) return ['Alternative', [serves, ', and keeps its terms']];
+  const text = `without its ${LIST.format(lacks)}`;
+  return ['Alternative', [serves, ' ', { text, tone: 'warning' }]];
 }
 
 function scheduleState(effect: LoadedRule['effect'], isOpen: boolean): Inline {

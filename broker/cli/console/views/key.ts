@@ -130,8 +130,7 @@ async function keyList(request: ViewRequest): Promise<Document> {
   };
 }
 
-async function usesBy(log: ViewRequest['log'], allowed: Filter, by: 'version' | 'rule') {
-  const rows = await part.usageBy(log, allowed, by);
+function usesIn(rows: readonly part.Usage[], allowed: Filter, by: 'version' | 'rule') {
   return (name: string) =>
     rows.find((row) => row.name === name)?.uses ?? countLink(0, { ...allowed, [by]: name });
 }
@@ -145,7 +144,7 @@ async function versionsOf({ client, log }: ViewRequest, name: string, allowed: F
     if (error instanceof LastmileError && error.reason === 'REQUEST_INVALID') return { versions: [] };
     throw error;
   });
-  const usesOf = await usesBy(log, allowed, 'version');
+  const usesOf = usesIn(await part.usageBy(log, allowed, 'version'), allowed, 'version');
   return part.table<KeyVersion__Output>(versions.toReversed(), 'The broker has no key with this name.', {
     Version: ({ version }) => `v${version}`,
     State: stateBadge,
@@ -175,7 +174,8 @@ async function rulesOf(
   users: readonly part.Usage[],
   gaps: readonly unknown[],
 ): Promise<Block[]> {
-  const usesOf = await usesBy(request.log, allowed, 'rule');
+  const byRule = await part.usageBy(request.log, allowed, 'rule');
+  const usesOf = usesIn(byRule, allowed, 'rule');
   // The audit log has no entries for `verify`.
   const permitted = usersOfKey(model, name).filter(
     ({ isWildcard, operations }) => !isWildcard && operations.some((operation) => operation !== 'verify'),
@@ -199,8 +199,18 @@ async function rulesOf(
     Operations: ({ operations }) => operations.join(', '),
     Uses: ({ id }) => usesOf(id),
   });
+  blocks.push(...formerRules(byRule, rules));
   const links = joined(idle.map((id) => workloadLink(id)));
   const searched = gaps.length === 0 ? 'this period' : 'the entries that were read';
   const text = [`Named by a rule, but with no recorded use in ${searched}: `, links];
   return idle.length === 0 ? blocks : [...blocks, paragraph(text)];
+}
+
+/** The audit log keeps the id that a rule had at each use, so a renamed rule's earlier uses are in no row. */
+function formerRules(byRule: readonly part.Usage[], rules: readonly LoadedRule[]): Block[] {
+  const current = new Set(rules.map(({ id }) => id));
+  const former = byRule.filter(({ name, allowed }) => name !== '' && allowed > 0 && !current.has(name));
+  if (former.length === 0) return [];
+  const uses = joined(former.slice(0, part.MAX_ROWS).map(({ name, uses }) => [code(name), ' (', uses, ')']));
+  return [paragraph(['Uses under rules that no longer name this key: ', uses, '.'])];
 }

@@ -21,6 +21,8 @@ const API = 'spiffe://example.org/api';
 const PCR = 'ab'.repeat(24);
 const LISTS = ['/workload', '/key', '/findings', '/search'];
 const DETAILS = [`/workload?id=${API}`, '/key?name=payments/jwt', `/impact?workload=${API}`];
+const QUORUM = { approvals: 1, of: 'security', within: '1h' };
+const HOURS = [{ from: '08:00', to: '18:00', zone: 'UTC' }];
 let fixture: AuditLogFixture;
 let log: Awaited<ReturnType<AuditLogFixture['open']>>;
 let answers: Record<string, Record<string, unknown>>;
@@ -573,4 +575,56 @@ it('the Access view credits a role that may only read with no change', async () 
   const policy = Buffer.from(JSON.stringify({ version: 1, roles }));
   answers['GetAccess'] = { policy, abilities: [], frozen: [] };
   expect(await text('/access')).toContain('| Read the audit log and its findings |');
+});
+
+/** Activates a rule with a quorum, and `few`, its alternative with a named limit and the given terms. */
+function activateAlternative(terms = {}) {
+  const scope = { workloads: [API], keys: ['payments/jwt'], operations: ['sign'] };
+  const publicKey = 'ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAINdamAGCsQq31Uv+08lkBzoO4XLz2qYjJa8CGmj3B1Ea';
+  const policy = {
+    version: 1,
+    approvers: [{ id: 'sam', keys: [{ method: 'sshsig', publicKey }] }],
+    groups: { security: ['sam'] },
+    limits: { unapproved: { max: 5, per: 'day', zone: 'UTC', by: 'key' } },
+    rules: [
+      { id: 'releases', ...scope, quorum: QUORUM, windows: HOURS, alternatives: ['few'] },
+      { id: 'few', ...scope, limits: ['unapproved'], alternatives: ['releases'], ...terms },
+    ],
+  };
+  const now = new Date(fixture.clock.now()).toISOString();
+  answers['GetAccess'] = { policy: Buffer.from(JSON.stringify(policy)), abilities: [], frozen: [], now };
+}
+
+it("a key's page says which terms of a rule each alternative lacks", async () => {
+  activateAlternative();
+  expect(await text(DETAILS[1])).toMatch(
+    /`few` may serve .*without its quorum and windows.*`releases` may serve .*without its limits/s,
+  );
+  activateAlternative({ quorum: QUORUM, windows: HOURS });
+  expect(await text(DETAILS[1])).toContain('`few` may serve requests of this rule, and keeps its terms');
+});
+
+it("a key's page omits an alternative that is for other keys", async () => {
+  activateAlternative({ keys: ['payments/other'] });
+  expect(await text(DETAILS[1])).not.toContain('Alternative');
+});
+
+it("a key's page names a shared limit, as its budget does", async () => {
+  activateAlternative();
+  expect(await text(DETAILS[1])).toContain('5 a day, by key, named `unapproved`');
+});
+
+it("a key's page counts the uses under a rule that was since renamed or removed", async () => {
+  activateAlternative();
+  await log.append(draftOf('api', { rule: 'few' }));
+  expect(await text(DETAILS[1])).not.toContain('no longer name');
+  for (let i = 0; i < 2; i++) await log.append(draftOf('api', { rule: 'five-a-day' }));
+  expect(await text(DETAILS[1])).toMatch(/no longer name this key: `five-a-day` \(2\)\./);
+});
+
+it('the Access view marks a quorum only if an alternative lacks it', async () => {
+  activateAlternative();
+  expect(await text('/access')).toMatch(/within 1h.*not needed.* under `few`/);
+  activateAlternative({ quorum: QUORUM });
+  expect(await text('/access')).not.toContain('not needed');
 });
