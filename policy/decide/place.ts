@@ -18,6 +18,8 @@ interface Grant {
   readonly keys: Pattern | undefined;
 }
 
+type GrantTest = (grant: Grant) => boolean;
+
 /** Repeats a denied request from other addresses. It serves one policy. */
 export class OtherAddresses {
   readonly #samples = new LRUCache<string, readonly string[]>({ max: SAMPLE_CACHE_SIZE });
@@ -63,17 +65,25 @@ export function worksFrom(
   );
 
   const isUsable = (grant: Grant): boolean => !hasExpired(grant.rule, now) && !isDenied(grant, everywhere);
-  const presentGrants = (allows: readonly CompiledRule[]): Grant[] => {
-    const grants = allows.flatMap(grantsOf);
-    // A workload that can do nothing at present keeps its place, and gains no other.
-    return grants.some(isUsable) ? grants.filter(isUsable) : grants;
-  };
   const isHere = (grant: Grant): boolean => admits(grant.rule, address, now) && !isDenied(grant, here);
+  // A workload that can do nothing at present keeps its place, and gains no other.
+  const countsAmong = (allows: readonly CompiledRule[]): GrantTest =>
+    anyGrant(allows, isUsable) ? isUsable : () => true;
+  const worksUnder = (allows: readonly CompiledRule[]): boolean => {
+    const counts = countsAmong(allows);
+    return anyGrant(allows, (grant) => isHere(grant) && counts(grant));
+  };
 
-  const own = presentGrants(enforced.filter((rule) => namesExactly(rule, spiffeId)));
-  if (own.length > 0 && own.every(({ rule }) => hasNetworks(rule))) return own.some(isHere);
+  const own = enforced.filter((rule) => namesExactly(rule, spiffeId));
+  const untied = own.filter((rule) => !hasNetworks(rule));
+  if (own.length > 0 && !anyGrant(untied, countsAmong(own))) return worksUnder(own);
   const allows = enforced.length > 0 ? enforced : rules.filter(({ effect }) => effect === 'allow');
-  return allows.length === 0 || presentGrants(allows).some(isHere);
+  return allows.length === 0 || worksUnder(allows);
+}
+
+/** Stops at the first match, because the router calls `worksFrom` for every request. */
+function anyGrant(allows: readonly CompiledRule[], test: GrantTest): boolean {
+  return allows.some((rule) => grantsOf(rule).some(test));
 }
 
 export function namesExactly({ workloads }: Pick<CompiledRule, 'workloads'>, spiffeId: string): boolean {
