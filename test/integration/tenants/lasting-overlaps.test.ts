@@ -61,3 +61,9 @@ it('a restore keeps the overlaps that lasted, and brings none back', async () =>
   instance = await serve();
   expect(await lasting()).toBe('shop.b');
 });
+
+it('`workload add` says which overlaps its change ends', async () => {
+  const printed = await lastmile('workload add job --key payments/jwt --allow sign');
+  expect(printed).toContain('an overlap ends: shop.b');
+  expect(await lasting()).toBeUndefined();
+});

@@ -269,6 +269,8 @@ async function planActivation(instance: Instance, content: Buffer): Promise<Poli
       await replaceUnchanged(file, current, content);
       return client.admin('ReloadPolicy', {}).catch(restoring(file, content, policy));
     });
+    // Any change of the platform's part ends the tenants' lasting overlaps.
+    if (reloaded.warning) instance.context.warn?.(reloaded.warning);
     if (reloaded.policyHash !== policyHash(content))
       throw new CliError(EXIT.failed, `${file} was updated, but the broker loaded a different policy`, {
         advice: 'if the broker reads a copy, such as a ConfigMap, deploy the file; then repeat this command',
