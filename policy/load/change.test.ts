@@ -78,13 +78,14 @@ describe('a change of a policy with a finding', () => {
   });
 
   it.each([
-    ['a dry run that has ended', { mode: 'observe', until: '2026-01-01T00:00:00Z' }],
-    ['an issuer that is gone', { evidence: { issuer: ['gone'] } }],
-  ])('is accepted if the active policy also has %s', (_name, more) => {
+    ['a dry run that has ended', { mode: 'observe', until: '2026-01-01T00:00:00Z' }, 0],
+    ['an issuer that is gone', { evidence: { issuer: ['gone'] } }, 1],
+  ])('is accepted if the active policy also has %s', (_name, more, ifKept) => {
     const options = { now: Date.parse('2026-06-01'), evidenceSources: [] };
     const outdated = file([flawed('a'), rule('b', more)]);
     expect(refusals(outdated, active, options)).toEqual([]);
-    expect(refusals(outdated, outdated, options)).toHaveLength(1);
+    expect(refusals(outdated, outdated, options)).toHaveLength(ifKept);
+    expect(refusals(active, outdated, options)).toHaveLength(1);
   });
 });
 

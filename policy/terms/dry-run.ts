@@ -9,6 +9,9 @@ import type { DynamicParts, RuleContext, RulePatterns, Term } from './term.ts';
 /** The longest dry run. A dry-run rule lifts most of its terms, so it must be temporary. */
 export const MAX_DRY_RUN_MS: number = 14 * 86_400_000;
 
+/** A kind of finding. */
+export const ENDED_DRY_RUN = 'ended-dry-run';
+
 export const DRY_RUN: Term<'mode' | 'until', 'observeUntil'> = {
   load: (rule, path, context, patterns) => ({ observeUntil: loadDryRunEnd(rule, path, patterns, context) }),
   references: () => [],
@@ -64,11 +67,16 @@ function loadDryRunEnd(
     report.refuse([...path, 'until'], '`mode: observe` needs an end time', '`until`, at most 14 days away');
   }
   checkDryRunScope(rule, path, patterns, report);
-  if (until !== undefined && now !== undefined && !report.isActive) {
-    if (until <= now && !isTenant) report.refuse([...path, 'until'], 'the end of `mode: observe` has passed');
-    else if (until - now > MAX_DRY_RUN_MS) {
-      report.refuse([...path, 'until'], 'the end of `mode: observe` is more than 14 days away');
-    }
+  if (until === undefined || now === undefined) return until;
+  if (until <= now && !isTenant) {
+    report.refuseIfNew(
+      [ENDED_DRY_RUN, rule.id, String(until)],
+      [...path, 'until'],
+      'the end of `mode: observe` has passed: remove `mode` and `until`, or the rule',
+    );
+  }
+  if (until - now > MAX_DRY_RUN_MS && !report.isActive) {
+    report.refuse([...path, 'until'], 'the end of `mode: observe` is more than 14 days away');
   }
   return until;
 }

@@ -18,6 +18,7 @@ import { type ActivePolicy, readActivePolicy, readPolicyChange } from '../../../
 import type { PolicyOptions } from '../../../policy/load/load.ts';
 import { MAX_ISSUES } from '../../../policy/source/report.ts';
 import type { SourceIssue } from '../../../policy/source/source-issue.ts';
+import { ENDED_DRY_RUN } from '../../../policy/terms/dry-run.ts';
 import { passkeyFingerprint } from '../../common/text/passkey-fingerprint.ts';
 import { introducedTerms } from '../../state/capabilities/members.ts';
 import { withFirstFindings } from './first-findings.ts';
@@ -27,7 +28,11 @@ import type { PolicyReadResult, PolicyToRead } from './reader.ts';
 
 const SHOWN_OVERLAPS = 20;
 /** The kinds of finding that a valid policy gets when its dates pass, or when a restore loses a key that it names. */
-const LAPSES: ReadonlySet<string | undefined> = new Set(['rotation-window-closed', 'misspelt-key']);
+const LAPSES: ReadonlySet<string | undefined> = new Set([
+  'rotation-window-closed',
+  'misspelt-key',
+  ENDED_DRY_RUN,
+]);
 const NOT_COMPARED = { isCompared: false, differences: [] };
 
 export async function analysePolicy(policy: PolicyToRead): Promise<PolicyReadResult> {

@@ -3,6 +3,7 @@
 import type { LoadedPolicy } from '../../../policy/load/load.ts';
 import { distinctFindings } from '../../../policy/source/finding.ts';
 import type { SourceIssue } from '../../../policy/source/source-issue.ts';
+import { ENDED_DRY_RUN } from '../../../policy/terms/dry-run.ts';
 
 export const MAX_SHOWN_FINDINGS = 200;
 
@@ -25,9 +26,11 @@ export function withFirstFindings(loaded: LoadedPolicy): WithFirstFindings {
   return { loaded: { ...loaded, tolerated }, omittedFindings: distinct.length - tolerated.length };
 }
 
+/** Leaves out a dry run that has ended, which has its own alarm. */
 export function toleratedBy({ loaded, omittedFindings = 0 }: WithFirstFindings): ToleratedFindings {
-  const first = loaded.tolerated.slice(0, MAX_SHOWN_FINDINGS).map(({ issue }) => issue);
-  return { first, count: loaded.tolerated.length + omittedFindings };
+  const findings = loaded.tolerated.filter(({ id }) => id[0] !== ENDED_DRY_RUN);
+  const first = findings.slice(0, MAX_SHOWN_FINDINGS).map(({ issue }) => issue);
+  return { first, count: findings.length + omittedFindings };
 }
 
 export function outdatedMessage(count: number): string {

@@ -392,6 +392,16 @@ describe('a policy with findings', () => {
     expect(await start()).toEqual(green(rotating(PASSED, soundRule('b'))));
   });
 
+  it('takes a restore and an unrelated change after a dry run has ended', async () => {
+    const trial = { ...soundRule('trial'), mode: 'observe', until: `${PASSED}T00:00:00Z` };
+    const text = (...more: object[]) => JSON.stringify({ version: 1, rules: [trial, ...more] });
+    await backUp();
+    await restoreWith(text());
+    expect(await start()).toEqual(green(text()));
+    expect(await apply(text(soundRule('a')))).toEqual(green(text(soundRule('a'))));
+    expect(holder.tolerated.count).toBe(0);
+  });
+
   it('starts after a restore on a newer file whose rotation dates have run out since', async () => {
     await backUp();
     await restoreWith(rotating(PASSED));
