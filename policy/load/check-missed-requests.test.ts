@@ -1,5 +1,6 @@
 import { describe, expect, it } from 'vitest';
 import { file, refusals, warnings } from '../../test/fakes/approvals/quorum-policy.ts';
+import { ruleOf, withTenants } from '../../test/fakes/policy/tenant-policy.ts';
 
 const PLAIN = {
   id: 'plain',
@@ -110,4 +111,20 @@ it('refuses a rule with conditions if too many plain rules overlap to tell wheth
     'cannot prove that the conditions of the rule `if4',
   );
   expect(refusals(policy(...plain, conditional[0]))).toBe('');
+});
+
+it("says of a rule beside another file's only what is true, and hides the platform's ids", () => {
+  const limits = [{ max: 5, per: '1h', by: 'key' }];
+  const warningsOf = (platform: object, shop: object) =>
+    warnings(
+      withTenants({
+        platform: { rules: [ruleOf('shop', { id: 'hidden', ...platform })] },
+        shop: { rules: [ruleOf('shop', shop)] },
+      }),
+    );
+  expect(warningsOf({ limits }, {})).toEqual([]);
+  expect(warningsOf({}, { limits })).toEqual([]);
+  expect(warningsOf({}, { when: 'request.bytes < 9' })).toEqual([
+    expect.stringContaining('`shop.signs` has no effect: a rule of the platform allows'),
+  ]);
 });

@@ -97,9 +97,12 @@ function checkEffect(
     return;
   }
   const path = ['rules', rule.index, 'id'];
-  const fact = ({ id }: LoadedRule): string =>
-    `the rule \`${rule.id}\` has no effect: the rule \`${id}\` allows the same requests unconditionally`;
   const isInSameFile = ({ id }: LoadedRule): boolean => tenantOf(id) === tenantOf(rule.id);
+  const fact = (other: LoadedRule): string => {
+    const isHidden = tenantOf(rule.id) !== undefined && !isInSameFile(other);
+    const name = isHidden ? 'a rule of the platform' : `the rule \`${other.id}\``;
+    return `the rule \`${rule.id}\` has no effect: ${name} allows the same requests unconditionally`;
+  };
   const voiding = hasOnlyConditions(rule)
     ? findVoiding(rule, (allow) => isInSameFile(allow) && covers(allow, rule))
     : undefined;
@@ -111,7 +114,10 @@ function checkEffect(
     );
     return;
   }
-  const wider = findAllow(rule, (allow) => allow !== rule && covers(allow, rule));
+  // The broker holds the rules of another file to a strict rule's terms.
+  const mayReplace = (allow: LoadedRule): boolean =>
+    allow !== rule && (isInSameFile(allow) || !isStrict(rule));
+  const wider = findAllow(rule, (allow) => mayReplace(allow) && covers(allow, rule));
   if (wider === undefined) return;
   // For two equivalent rules, warn only about the later one.
   if (wider.index < rule.index || !covers(rule, wider) || dynamic !== undefined) {
