@@ -142,6 +142,13 @@ it('refuses a rule whose conditions a plain rule would void, and names that rule
   await expectRefusal('sign-jwt', /the rule team already allows app sign-jwt with a\/b.*client add app/s);
 });
 
+it('adds a rule beside a stricter one that has expired', async () => {
+  activate({ ...TEAM, ...LIMITS, 'not-after': '2020-01-01T00:00:00Z' });
+  const { code, err } = await add('sign');
+  expect(code, err).toBe(0);
+  expect(written()).toContain('workload.app.a.b');
+});
+
 it('says which rules already allow the request', async () => {
   const verifies = { ...TEAM, id: 'verifies', operations: ['verify'], networks: ['10.0.0.0/8'] };
   activate(TEAM, verifies, { ...TEAM, id: 'elsewhere', keys: ['b/*'] });

@@ -202,7 +202,7 @@ export async function planPolicy(
 ): Promise<PolicyChange> {
   const { client, config, activePolicy: policy } = instance;
   const { policy: file, administrators, trustDomain } = config;
-  const before = readActivePolicy(policy, { file, administrators, trustDomain });
+  const before = readActivePolicy(policy, { file, administrators, trustDomain, now: Date.now() });
   const { content, text } = draftPolicy(
     config,
     before,
@@ -237,7 +237,7 @@ function draftPolicy(
   const { platform, files } = splitPolicy(policy);
   const edited = Buffer.from(edit(decodeForEditing(platform, file)));
   const content = edited.equals(platform) ? policy : Buffer.from(joinPolicy({ platform: edited, files }));
-  const options = { file, administrators, trustDomain };
+  const options = { file, administrators, trustDomain, now: Date.now() };
   const text = readPolicyChange(content, active, options);
   const { issues } = text.loaded;
   // A refused policy has no rules, unless it is read like an active one.
