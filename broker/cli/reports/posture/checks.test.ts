@@ -72,14 +72,16 @@ const unchanged = () => undefined;
 const notPassed = ({ rows }) => rows.filter(({ result }) => result !== 'pass');
 
 it('names the alternatives of a rule with limits', () => {
-  const { rows } = reportAfter(({ rule, policy }) => {
+  const report = reportAfter(({ rule, policy }) => {
     policy.rules.push({ ...rule, id: 'spare', alternatives: [rule.id] });
     rule.alternatives = ['spare'];
   });
-  expect(rows.find(({ check }) => check === 'rule-limit')).toMatchObject({
+  expect(report.rows.find(({ check }) => check === 'rule-limit')).toMatchObject({
     result: 'pass',
     detail: expect.stringContaining('may serve instead'),
   });
+  expect(JSON.stringify(postureDocument(report))).toContain('spare may serve instead');
+  expect(JSON.stringify(postureScreen(report))).toContain('rules with declared alternatives (2)');
 });
 
 it('fails `rotation-schedule` if no window opens once the key is due', () => {

@@ -6,7 +6,7 @@ import { formatCount } from '../../document/format.ts';
 import { type Screen, someOf } from '../../shared/screen.ts';
 import { listedFromAnywhere } from './certificate-from-anywhere.ts';
 import { isJudged, type PostureRow } from './checks.ts';
-import { failuresIn, type PostureReport } from './report.ts';
+import { failuresIn, type PostureReport, withAlternatives } from './report.ts';
 
 /** The subjects follow each of these. Any other check reports events, and its first row speaks for it. */
 const CAUSES: Readonly<Record<string, string>> = {
@@ -44,6 +44,7 @@ export function postureScreen(report: PostureReport): Screen {
     'other changes': changes?.otherChanges,
     'unknown results': rows.filter((row) => isJudged(row) && row.result === 'unknown'),
     'rules that accept a certificate from anywhere': listedFromAnywhere(rows),
+    'rules with declared alternatives': withAlternatives(rows),
     'rules with no recorded use': rows.filter((row) => !isJudged(row) && row.result !== 'pass'),
     'risks that the configuration accepts': report.acceptedRisks,
   };

@@ -71,6 +71,13 @@ export function failuresIn(rows: readonly PostureRow[]): PostureRow[] {
   return rows.filter((row) => isJudged(row) && row.result === 'fail');
 }
 
+/** Such a rule passes `rule-limit`, but its quorum or limits do not bound every use. */
+export function withAlternatives(rows: readonly PostureRow[]): PostureRow[] {
+  return rows.filter(
+    ({ check, result, detail }) => check === 'rule-limit' && result === 'pass' && detail !== '',
+  );
+}
+
 function problemsOf({ brokers }: PostureFacts, kind: 'gaps' | 'notes'): string[] {
   return brokers.flatMap(({ detector }) => detectorProblems(detector)[kind]);
 }
@@ -170,6 +177,7 @@ export function postureDocument(
       'Failures of checks that are newer than the baseline': listed(changes?.newChecks),
       'Known failures': listed(changes?.knownFailures),
       'Rules that accept a certificate file from anywhere': listed(listedFromAnywhere(rows)),
+      'Rules with declared alternatives': listed(withAlternatives(rows)),
       'Recent PINs': listed(rows.filter(({ check, result }) => check === 'pin-age' && result === 'pass')),
       'Rules with no recorded use': listed(rows.filter((row) => !isJudged(row) && row.result !== 'pass')),
       Unknown: listed(rows.filter((row) => isJudged(row) && row.result === 'unknown')),
