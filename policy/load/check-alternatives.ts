@@ -52,7 +52,7 @@ function checkIds(
     if (isOfPlatform && tenantOf(id) !== undefined) continue;
     if (id === rule.id) report.refuse(path, 'a rule is no alternative to itself; remove this id');
     if (known.has(id)) continue;
-    const message = `there is no allow rule ${quoteSource(id)} in this file; remove it from \`alternatives\``;
+    const message = `there is no allow rule ${quoteSource(id)} in this file; correct the id, or remove it from \`alternatives\``;
     report.refuseUnknown(path, message, id, [...known]);
   }
 }

@@ -109,7 +109,10 @@ describe('the error', () => {
   });
 
   it('advises removing a rule that has no other requests', () => {
-    expect(overlapErrors([{ guards }, {}])[0]).toContain('remove `r1`');
+    expect(overlapErrors([{ guards }, {}])[0]).toContain('remove `r1`, or');
+    expect(overlapErrors([{ guards }, { networks: ['10.0.0.0/8'] }])[0]).toContain(
+      'remove `r1` after you copy its conditions to `r0`',
+    );
   });
 
   it('is one for two rules that lack terms of each other', () => {

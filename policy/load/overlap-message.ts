@@ -65,7 +65,9 @@ function separation({ strict, other, operations, lackingInTurn }: Bypass): strin
     exclusion(other, covered, operations) ?? (isMutual ? exclusion(strict, other, operations) : undefined);
   if (edit !== undefined) return edit;
   if (isMutual) return 'merge the two rules, or narrow one of them so that no request matches both';
-  return `remove \`${other.id}\`, or narrow it so that no request matches both rules`;
+  // Its `networks` or `when` would otherwise go with it.
+  const copy = other.dynamic === undefined ? '' : ` after you copy its conditions to \`${strict.id}\``;
+  return `remove \`${other.id}\`${copy}, or narrow it so that no request matches both rules`;
 }
 
 /** Returns an edit of `wide` that leaves the requests of `narrow` to that rule, if `wide` has others and the edit works. */

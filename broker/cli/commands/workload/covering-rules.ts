@@ -140,7 +140,6 @@ function strictTerms({ dynamic }: LoadedRule): string {
     guards: dynamic?.guards.length,
     windows: dynamic?.schedule.windows.length,
   };
-  return Object.entries(terms)
-    .flatMap(([term, isSet]) => (isSet ? term : []))
-    .join(' and ');
+  const present = Object.entries(terms).flatMap(([term, isSet]) => (isSet ? term : []));
+  return new Intl.ListFormat('en-GB').format(present);
 }
