@@ -253,9 +253,13 @@ export class Enforcer {
     for (const allowance of alternatives) {
       const outcome = await this.#tryRule(allowance, costs, now, refusals.hasAskedApprovers);
       if (outcome.kind === 'reserved') return outcome.reservation;
-      refusals.add(outcome);
+      refusals.add(allowance.rule, outcome);
     }
-    throw refusals.approvalFailure(costs) ?? this.#exhausted(spiffeId, now, refusals.soonest);
+    costs.onRefused?.(refusals);
+    throw (
+      refusals.approvalFailure(costs.decision, costs.isEmergency) ??
+      this.#exhausted(spiffeId, now, refusals.soonest)
+    );
   }
 
   /** Reserves under one rule: its limits, then its approval. @throws Failure if the error would affect every rule */

@@ -17,6 +17,7 @@ import { type ReservationRecord, type RetryState, retryContentDiffers } from '..
 import type { GuardReservation, Guards } from './guards/guards.ts';
 import type { Admission } from './rate-limits/memory-limits.ts';
 import type { Releases } from './releases.ts';
+import type { RuleRefusals } from './rule-refusals.ts';
 
 export interface ReservationRequest {
   readonly decision: Decision;
@@ -28,6 +29,8 @@ export interface ReservationRequest {
   readonly approvalRequirement: () => Omit<ApprovalRequirement, 'allowance'>;
   /** Set if the request has an id. Its retries are then not charged again. */
   readonly request?: RetryState | undefined;
+  /** Called before the error is thrown, if every rule was tried and none can serve the request. */
+  readonly onRefused?: ((refusals: RuleRefusals) => void) | undefined;
 }
 
 export interface UseReservation {

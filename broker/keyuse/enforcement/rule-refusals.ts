@@ -1,9 +1,8 @@
 /** Collects why each matching rule could not serve a request, and chooses the error for the caller. */
 
-import type { Limit } from '../../../policy/decision.ts';
+import type { Decision, Limit } from '../../../policy/decision.ts';
 import { denied, Failure } from '../../common/errors/failure.ts';
 import type { ChargedPeriod } from './rate-limits/period-selector.ts';
-import type { ReservationRequest } from './reservation.ts';
 
 /** A limit has no capacity. */
 export interface Exhaustion {
@@ -24,22 +23,35 @@ export type RuleRefusal =
 export class RuleRefusals {
   /** The limit that recovers first, or the first one if none ever will. */
   soonest: Exhaustion | undefined;
+  /** The rule whose approval the request lacks, if any. */
+  approvalRule: string | undefined;
+  /** By limit id, because rules can share a named limit. */
+  readonly #exhaustions = new Map<string, Exhaustion>();
   /** The first APPROVAL_REQUIRED, or else the last refusal of an approval. */
   #approval: Failure | undefined;
   #hasSkippedRule = false;
 
-  add(refusal: RuleRefusal): void {
+  add(rule: string, refusal: RuleRefusal): void {
     switch (refusal.kind) {
       case 'exhausted':
+        this.#exhaustions.set(refusal.limit.id, refusal);
         if (this.soonest === undefined || waitOf(refusal) < waitOf(this.soonest)) this.soonest = refusal;
         return;
       case 'not-approved':
-        if (this.#approval?.reason !== 'APPROVAL_REQUIRED') this.#approval = refusal.failure;
+        if (this.#approval?.reason === 'APPROVAL_REQUIRED') return;
+        this.#approval = refusal.failure;
+        this.approvalRule = rule;
         return;
       case 'may-not-ask':
         this.#hasSkippedRule = true;
         return;
     }
+  }
+
+  /** Returns the exhausted limits that the caller's error does not name. */
+  exhaustionsBeside({ reason }: Failure): Exhaustion[] {
+    const named = reason === 'RATE_LIMITED' ? this.soonest?.limit.id : undefined;
+    return [...this.#exhaustions.values()].filter(({ limit }) => limit.id !== named);
   }
 
   /** True if a rule has opened an approval request. One that denied the request, as for a missing bound claim, has not. */
@@ -49,7 +61,7 @@ export class RuleRefusals {
   }
 
   /** Returns the error if an approval or an emergency rule's term is what the request lacks. Undefined means that it lacks capacity. */
-  approvalFailure({ isEmergency, decision }: ReservationRequest): Failure | undefined {
+  approvalFailure(decision: Decision, isEmergency: boolean): Failure | undefined {
     if (this.#approval !== undefined) return this.#approval;
     // An emergency rule without a quorum can lack only capacity.
     if (decision.alternatives?.some(({ isBreakGlass }) => isBreakGlass)) return undefined;

@@ -7,6 +7,8 @@ import { Failure } from '../../common/errors/failure.ts';
 import type { Caller } from '../../identity/caller.ts';
 import type { Reason } from '../../proto/reasons.ts';
 import { type ContentForApprovers, contentForApprovers } from '../content-for-approvers.ts';
+import { limitFailure } from '../enforcement/limit-failure.ts';
+import type { RuleRefusals } from '../enforcement/rule-refusals.ts';
 import { Call } from '../idempotency/call.ts';
 import { signingProblem } from '../request-validation.ts';
 import { type RefusalHandler, Refused, type Use } from '../use.ts';
@@ -47,6 +49,7 @@ export class KeyUseDryRun {
       algorithm: withOnlyAlgorithm(this.#parts, use, version).algorithm,
     });
     let rule = '';
+    let ruleRefusals: RuleRefusals | undefined;
     try {
       // As in the CLI, an empty algorithm means the key's only algorithm.
       const isBare = (operation === 'sign' || operation === 'verify') && algorithm !== '';
@@ -64,18 +67,28 @@ export class KeyUseDryRun {
           permitted,
           () => hypotheticalContent(use),
           this.#parts.enforcer.dryRun(),
+          (collected) => {
+            ruleRefusals = collected;
+          },
         );
         rule = reservation.rule;
         // Use random content, because guards always admit content that was signed before.
         await reservation.reserve(() => randomBytes(32), '');
       }
     } catch (error) {
-      if (error instanceof Refused) onRefusal(error);
-      else if (error instanceof Failure) onRefusal(new Refused(use, error));
-      else throw error;
+      const refused = error instanceof Failure ? new Refused(use, error) : error;
+      if (!(refused instanceof Refused)) throw error;
+      refusals.push(refused, ...otherLimits(refused, ruleRefusals));
+      rule = ruleRefusals?.approvalRule ?? rule;
     }
     return { rule, considered, policyHash, refusals: refusals.map(forOperators) };
   }
+}
+
+/** Says why the other matching rules cannot serve the request either. A real caller gets only one error. */
+function otherLimits({ use, failure }: Refused, refusals: RuleRefusals | undefined): Refused[] {
+  const exhaustions = refusals?.exhaustionsBeside(failure) ?? [];
+  return exhaustions.map((exhaustion) => new Refused(use, limitFailure(exhaustion)));
 }
 
 /** The credential has no fingerprint or expiry, so only freezes on the described identity apply. */

@@ -74,7 +74,10 @@ function decideRetry(
   releasedUnder: string,
 ): Decision | Refused {
   const hasMoved = again.decisionInputs.peerAddress !== first.decisionInputs.peerAddress;
-  const decision = hasMoved ? decideAtNewAddress(parts, first, again, releasedUnder) : again.decision;
+  // A decision names its first rule, which may have had no capacity.
+  const decision = hasMoved
+    ? decideAtNewAddress(parts, first, again, releasedUnder)
+    : { ...again.decision, rule: releasedUnder };
   if (decision instanceof Refused) return decision;
   const change =
     checkRetryIdentity(parts, first, again) ??

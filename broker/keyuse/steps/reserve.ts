@@ -11,6 +11,7 @@ import {
   type ReservationRequest,
   type UseReservation,
 } from '../enforcement/reservation.ts';
+import type { RuleRefusals } from '../enforcement/rule-refusals.ts';
 import type { Call } from '../idempotency/call.ts';
 import { needsNoEnforcement, type Permitted, Refused, type Reserved, type Use } from '../use.ts';
 import { jobOf, markFirstRefusal } from '../withdrawal.ts';
@@ -27,12 +28,19 @@ export function reserve(
   permitted: Permitted,
   shown: () => ContentForApprovers = () => NO_CONTENT,
   enforcer: Enforcer = parts.enforcer,
+  onRefused?: ReservationRequest['onRefused'],
 ): UseReservation | Promise<UseReservation> {
   const { decision, call } = permitted;
   if (needsNoEnforcement(decision)) return new EmptyReservation(decision.rule, undefined);
   call.trace?.enter('consume');
-  return reserveWhenApproved(parts, permitted, shown, enforcer).catch((error: unknown) => {
-    throw error instanceof Failure ? new Refused(permitted, error, decision) : error;
+  let { rule } = decision;
+  const noteRefusals = (refusals: RuleRefusals): void => {
+    rule = refusals.approvalRule ?? decision.rule;
+    onRefused?.(refusals);
+  };
+  return reserveWhenApproved(parts, permitted, shown, enforcer, noteRefusals).catch((error: unknown) => {
+    if (!(error instanceof Failure)) throw error;
+    throw new Refused(permitted, error, { ...decision, rule });
   });
 }
 
@@ -63,10 +71,11 @@ async function reserveWhenApproved(
   permitted: Permitted,
   shown: () => ContentForApprovers,
   enforcer: Enforcer,
+  onRefused: ReservationRequest['onRefused'],
 ): Promise<UseReservation> {
   const { call } = permitted;
   let opened: string | undefined;
-  const costs = reservationRequest(permitted, shown, (id) => {
+  const costs = reservationRequest(permitted, shown, onRefused, (id) => {
     opened = id;
   });
   for (let hasWaited = false; ; hasWaited = true) {
@@ -100,6 +109,7 @@ function approvalToAwait(error: unknown, call: Call, opened: string | undefined,
 function reservationRequest(
   permitted: Permitted,
   shown: () => ContentForApprovers,
+  onRefused: ReservationRequest['onRefused'],
   onOpened: (id: string) => void,
 ): ReservationRequest {
   const { caller, call, key, operation, algorithm, decisionInputs, decision, version } = permitted;
@@ -110,6 +120,7 @@ function reservationRequest(
     bytes: decisionInputs.bytes,
     isEmergency: decisionInputs.isEmergency === true,
     request: call.request,
+    onRefused,
     approvalRequirement: () => ({
       requester: caller.identity.spiffeId.id,
       onBehalfOf: decisionInputs.attested?.onBehalfOf,
