@@ -101,3 +101,28 @@ it('explains each exhausted limit once, and no limit while a rule has capacity',
     { reason: 'RATE_LIMITED', text: expect.stringContaining('the limit of the rule special') },
   ]);
 });
+
+/** Returns a daily window that is closed for at least the next hour. */
+function laterWindow(): string {
+  const hour = (ahead: number) => `"${String((new Date().getUTCHours() + ahead) % 24).padStart(2, '0')}:30"`;
+  return `windows: [{days: mon-sun, from: ${hour(2)}, to: ${hour(3)}, zone: UTC}]`;
+}
+
+it('names the hours of a closed rule beside an exhausted limit', async () => {
+  await startExhausted(`${QUORUM}, ${laterWindow()}`);
+  const failure = await failureOf(sign());
+  expect(failure).toMatchObject({
+    reason: 'RATE_LIMITED',
+    metadata: { limit: 'routine', retry_after: expect.any(String) },
+  });
+  expect(failure.message).toContain(USED_UP);
+  expect(failure.message).toContain('; rule special: its time window is closed (open ');
+  expect((await explain()).refusals).toMatchObject([{ text: expect.stringContaining('rule special') }]);
+});
+
+it('does not name the hours of a rule that would refuse the request anyway', async () => {
+  await startExhausted(`${QUORUM}, ${laterWindow()}, when: 'request.bytes > 1000'`);
+  const failure = await failureOf(sign());
+  expect(failure.reason).toBe('RATE_LIMITED');
+  expect(failure.message).not.toContain('special');
+});

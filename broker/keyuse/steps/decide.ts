@@ -1,11 +1,12 @@
 /** Evaluates the policy for a use. It sees the key's name only, and never looks the key up. */
 
 import { canonicalAlgorithmName } from '../../../hsm-adapters/algorithms.ts';
+import { rulesOf } from '../../../policy/decide/delegation.ts';
 import type { Decision, DecisionInputs, KeyUseQuery } from '../../../policy/decision.ts';
 import { describeRuleDenial } from '../../../policy/replay/explain.ts';
 import { denied } from '../../common/errors/failure.ts';
 import { staleReplicaFailure } from '../../state/cluster/freshness.ts';
-import { type RefusalHandler, Refused, throwRefusal, type Use } from '../use.ts';
+import { type Permitted, type RefusalHandler, Refused, throwRefusal, type Use } from '../use.ts';
 import type { StepParts } from './parts.ts';
 
 const MAX_MISSING_LENGTH = 200;
@@ -39,6 +40,14 @@ export function evaluate(
 export function isDeniedOnlyByAddress(parts: StepParts, use: Use): boolean {
   if (use.recordedAs !== undefined) return false;
   return parts.policy().isDeniedOnlyByAddress(queryOf(parts, use, use.decisionInputs));
+}
+
+/** Returns the closed time windows that a denial would name if the rules that match the use were frozen. */
+export function closedWindowsOfOtherRules(parts: StepParts, permitted: Permitted): readonly string[] {
+  const matching = permitted.decision.alternatives?.flatMap(rulesOf) ?? [];
+  const frozenRules = new Set([...parts.freezes.rules, ...matching]);
+  const query = queryOf(parts, permitted, permitted.decisionInputs);
+  return parts.policy().decide({ ...query, frozenRules }).closedWindows ?? [];
 }
 
 function queryOf(

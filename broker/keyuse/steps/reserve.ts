@@ -15,6 +15,7 @@ import type { RuleRefusals } from '../enforcement/rule-refusals.ts';
 import type { Call } from '../idempotency/call.ts';
 import { needsNoEnforcement, type Permitted, Refused, type Reserved, type Use } from '../use.ts';
 import { jobOf, markFirstRefusal } from '../withdrawal.ts';
+import { closedWindowsOfOtherRules } from './decide.ts';
 import type { StepParts } from './parts.ts';
 import { recheck } from './recheck.ts';
 import { checkDates } from './validate.ts';
@@ -40,8 +41,18 @@ export function reserve(
   };
   return reserveWhenApproved(parts, permitted, shown, enforcer, noteRefusals).catch((error: unknown) => {
     if (!(error instanceof Failure)) throw error;
-    throw new Refused(permitted, error, { ...decision, rule });
+    throw new Refused(permitted, withClosedWindows(parts, permitted, error), { ...decision, rule });
   });
+}
+
+/** Adds the hours of other rules to the error of an exhausted limit, because they may open before it recovers. */
+function withClosedWindows(parts: StepParts, permitted: Permitted, failure: Failure): Failure {
+  const { reason, message, metadata } = failure;
+  // A workload that is blocked for probing gets no `limit`, and its refusals must stay cheap.
+  if (reason !== 'RATE_LIMITED' || metadata['limit'] === undefined) return failure;
+  const windows = closedWindowsOfOtherRules(parts, permitted);
+  if (windows.length === 0) return failure;
+  return new Failure(reason, [message, ...windows].join('; '), { metadata });
 }
 
 /** Reserves and rechecks a use that no `GuardedToken` will recheck. @throws Refused, which describes `use` */
