@@ -10,6 +10,7 @@ import { canonical } from '../names/canonical.ts';
 import type { Operation } from '../operations.ts';
 import { STATIC_FIELDS } from '../terms/rule-terms.ts';
 import { listOf, type PartChange } from './diff-parts.ts';
+import { formerIdsOf } from './renamed-rules.ts';
 
 export type Side = 'before' | 'after';
 export const SIDES: readonly Side[] = ['before', 'after'];
@@ -23,6 +24,8 @@ export interface ComparedRule {
   readonly mayBeHeld: boolean;
   /** The named limits that only the new policy's rules list. Empty for a rule of the old policy. */
   readonly newLimits: ReadonlySet<string>;
+  /** From `formerIdsOf`. Empty for a rule of the old policy. */
+  readonly formerIds: ReadonlyMap<string, string>;
   /** Unique among the rules of both policies, in file order. */
   readonly position: number;
   /** The rule's conditions. */
@@ -54,6 +57,7 @@ export function comparedRules(
     const precedence = new Precedence(loaded);
     const mayBeHeld = loaded.tenants.length > 0 || loaded.rules.some(isDryRun);
     const newLimits = listedLimits(loaded).difference(listedLimits(before.loaded));
+    const formerIds = side === 'after' ? formerIdsOf(before, after) : new Map<string, string>();
     const table = new RuleTable('');
     for (const rule of loaded.rules) table.add(rule);
     return loaded.rules.map((rule) => {
@@ -70,6 +74,7 @@ export function comparedRules(
         precedence,
         mayBeHeld,
         newLimits,
+        formerIds,
         position: position++,
         written,
         termsText: isRedefined ? `${text} redefined` : text,

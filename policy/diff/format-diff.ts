@@ -7,6 +7,7 @@ import type { FieldChange, PartChange } from './diff-parts.ts';
 import { endingOverlapLine } from './lasting-overlaps.ts';
 import { peopleFirst } from './logged-lines.ts';
 import { quorumLines } from './quorum-lines.ts';
+import type { Rename } from './renamed-rules.ts';
 
 export const INCOMPLETE =
   'incomplete: the policies are too intricate to compare in full, so assume gains that are not listed here';
@@ -163,7 +164,7 @@ export function accessLine(access: AccessChange, operations: string = access.ope
   switch (change) {
     case 'gains':
       if (widenedBy) {
-        return `${workloads} gains wider ${what}${approvalNote(access)}, ${by}${ifExempt}: the change to ${widenedBy.join(', ')} may allow more`;
+        return `${workloads} gains wider ${what}${approvalNote(access)}, ${by}${ifExempt}: ${causeOfWidening(access, widenedBy)}`;
       }
       return `${workloads} gains ${what}, ${by}${isConditional ? ' and its conditions' : ''}${ifExempt}${causeOfGain(access)}`;
     case 'loses':
@@ -183,6 +184,22 @@ function approvalNote({ isWithoutApproval }: AccessChange): string {
   return isWithoutApproval ? ' without approval' : '';
 }
 
-function causeOfGain({ opensRawSigning }: AccessChange): string {
-  return opensRawSigning ? RAW_SIGNING_OPENS : '';
+function causeOfWidening({ renames, afterDryRuns }: AccessChange, terms: readonly string[]): string {
+  const cause = renames?.map(renameNote).join('; ') ?? `the change to ${terms.join(', ')} may allow more`;
+  return afterDryRuns ? `${cause}, but ${dryRunNote(afterDryRuns)}` : cause;
+}
+
+function causeOfGain({ opensRawSigning, afterDryRuns }: AccessChange): string {
+  if (opensRawSigning) return RAW_SIGNING_OPENS;
+  return afterDryRuns ? `: ${dryRunNote(afterDryRuns)}` : '';
+}
+
+function renameNote({ from, to, restartsDormancy }: Rename): string {
+  const dormancy = restartsDormancy ? ', and its `dormant-after` starts again' : '';
+  return `if ${from} is frozen, its new id ${to} is not${dormancy}`;
+}
+
+function dryRunNote({ rules, from }: NonNullable<AccessChange['afterDryRuns']>): string {
+  const which = rules.length === 1 ? 'the dry run' : 'the first of the dry runs';
+  return `only from ${from}, when ${which} ${rules.join(', ')} is enforced`;
 }

@@ -69,7 +69,7 @@ class AllowRuleComparer {
     const found = new Set<string>();
     for (const rule of this.#next) {
       if (this.#addsNothing(rule)) continue;
-      const closest = oldById.get(rule.rule.id) ?? this.#old[0];
+      const closest = oldById.get(rule.formerIds.get(rule.rule.id) ?? rule.rule.id) ?? this.#old[0];
       const gains = closest === undefined ? [`rule ${rule.rule.id}`] : this.#gainsOver(closest, rule);
       if (gains.every((gain) => found.has(gain))) continue;
       if (this.#old.some((old) => old !== closest && this.#gainsOver(old, rule).length === 0)) continue;

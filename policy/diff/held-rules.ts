@@ -32,6 +32,15 @@ export function withoutIdleDryRuns(allows: readonly ResolvedRule[]): readonly Re
   );
 }
 
+/** Returns the dry runs that only record until they end, because an enforced rule has the operation, with any algorithm. */
+export function idleDryRuns(rules: readonly ResolvedRule[]): ResolvedRule[] {
+  const allows = rules.filter(
+    ({ rule, operation }) => rule.effect === 'allow' && rule.operations.includes(operation),
+  );
+  const dryRuns = allows.filter(({ rule }) => isDryRun(rule));
+  return dryRuns.length < allows.length ? dryRuns : [];
+}
+
 /** True if `next` may serve while `old`, one of `withoutIdleDryRuns`, only recorded. */
 export function servesSooner(old: ResolvedRule, next: ResolvedRule): boolean {
   const end = old.rule.dynamic?.observeUntil;

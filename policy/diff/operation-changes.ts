@@ -5,7 +5,8 @@ import type { PolicyText } from '../load/policy-text.ts';
 import { OPERATION_ALGORITHMS, type Operation } from '../operations.ts';
 import type { ComparedRule, ResolvedRule, Side } from './compared-rules.ts';
 import { gainedTerms, liftsApproval } from './gained-terms.ts';
-import { holdersOf, isShutOut } from './held-rules.ts';
+import { holdersOf, idleDryRuns, isShutOut } from './held-rules.ts';
+import { type Rename, renamesAmong, withFormerIds } from './renamed-rules.ts';
 import type { SearchBudget } from './search-budget.ts';
 import { resolvedTerms } from './wider-terms.ts';
 
@@ -28,6 +29,10 @@ export interface OperationChange {
   readonly widenedBy?: readonly string[];
   /** Set with `widenedBy` if requests that needed approval may now run without it. */
   readonly isWithoutApproval?: true;
+  /** Set with `widenedBy` if the gain arises only because these rules have new ids. */
+  readonly renames?: readonly Rename[];
+  /** Set if the gain arises only once one of these dry runs is enforced. `from` is their earliest `until`. */
+  readonly afterDryRuns?: { readonly rules: readonly string[]; readonly from: string };
   /** Set if the gain arises only because the key loses its last typed signing rule. Nobody gains a key that is exempt, or has made a typed signature. */
   readonly opensRawSigning?: true;
 }
@@ -46,6 +51,7 @@ export interface ComparedKey extends Readonly<Record<Side, KeyView>> {
 }
 
 type Outcome = Omit<OperationChange, 'operation' | 'algorithms'>;
+type Widening = Pick<OperationChange, 'widenedBy' | 'isWithoutApproval' | 'renames'>;
 
 interface Access {
   readonly rules: readonly ResolvedRule[];
@@ -55,6 +61,8 @@ interface Access {
 }
 
 const STEPS_PER_RULE = 30;
+/** The term of `RuleTerms` that stands for a rule's id. */
+const BY_ID = 'counters';
 
 /** `rules` are those of both policies that match the workload, the key and the operation. @throws BudgetExhausted */
 export function operationChanges(
@@ -71,6 +79,7 @@ export function operationChanges(
     terms: resolvedTerms(key[one.side].policy, one.rule, one.written, use),
   }));
   const algorithms: readonly string[] = operation === 'random' ? [''] : OPERATION_ALGORITHMS[operation];
+  const idle = idleDryRuns(resolved.filter(({ side }) => side === 'after'));
   // An operation's algorithms usually have the same rules.
   const known = new Map<string, readonly Outcome[]>();
   const groups = new Map<string, OperationChange>();
@@ -81,9 +90,10 @@ export function operationChanges(
     let outcomes = known.get(name);
     if (outcomes === undefined) {
       const old = accessOf('before', matching, key, evadesLimit);
-      const next = accessOf('after', matching, key, evadesLimit);
-      outcomes =
-        operation === 'sign' ? compareRawSigning(old, next, key, budget) : compare(old, next, budget);
+      outcomes = compareOverTime(matching, idle, (active) => {
+        const next = accessOf('after', active, key, evadesLimit);
+        return operation === 'sign' ? compareRawSigning(old, next, key, budget) : compare(old, next, budget);
+      });
       known.set(name, outcomes);
     }
     for (const outcome of outcomes) {
@@ -98,6 +108,23 @@ export function operationChanges(
   return [...groups.values()].map((group) =>
     group.algorithms.length === algorithms.length ? { ...group, algorithms: [] } : group,
   );
+}
+
+/** Dates the gains, if there are none while the `idle` dry runs only record. */
+function compareOverTime(
+  rules: readonly ResolvedRule[],
+  idle: readonly ResolvedRule[],
+  compareUnder: (active: readonly ResolvedRule[]) => Outcome[],
+): Outcome[] {
+  const isGain = ({ change }: Outcome): boolean => change === 'gains';
+  const outcomes = compareUnder(rules);
+  const dryRuns = idle.filter((one) => rules.includes(one));
+  if (dryRuns.length === 0 || !outcomes.some(isGain)) return outcomes;
+  if (compareUnder(rules.filter((one) => !dryRuns.includes(one))).some(isGain)) return outcomes;
+  const ends = dryRuns.flatMap(({ rule }) => rule.dynamic?.observeUntil ?? []);
+  const from = Temporal.Instant.fromEpochMilliseconds(Math.min(...ends)).toString();
+  const afterDryRuns = { rules: dryRuns.map(({ rule }) => rule.id), from };
+  return outcomes.map((one) => (isGain(one) ? { ...one, afterDryRuns } : one));
 }
 
 function accessOf(
@@ -122,17 +149,43 @@ function compare(old: Access, next: Access, budget: SearchBudget): Outcome[] {
   if (!isAllowed(next)) return isAllowed(old) ? [lossBy(next.deniedBy)] : [];
   const gain = gainOf(next);
   if (!isAllowed(old)) return [gain];
-  const widenedBy = gainedTerms(old.rules, next.rules, budget);
+  const widening = wideningOf(old.rules, next.rules, budget);
   const isNarrower = gainedTerms(next.rules, old.rules, budget).length > 0;
   const isConditional = gain.isConditional || isNarrower;
-  if (widenedBy.length > 0) {
-    const wider = { ...gain, isConditional, widenedBy };
-    return [liftsApproval(old.rules, next.rules, budget) ? { ...wider, isWithoutApproval: true } : wider];
-  }
+  if (widening !== undefined) return [{ ...gain, isConditional, ...widening }];
   // An unconditional rule already bypassed such a guard, but the policy's readers may have relied on it.
   const dropsGuard = guardCount(next) < guardCount(old);
   if (!isNarrower && !dropsGuard && conditionsOf(old) === conditionsOf(next)) return [];
   return [{ ...gain, change: 'conditions', isConditional }];
+}
+
+/** Returns undefined if nothing may be easier under `next`. */
+function wideningOf(
+  old: readonly ResolvedRule[],
+  next: readonly ResolvedRule[],
+  budget: SearchBudget,
+): Widening | undefined {
+  const terms = gainedTerms(old, next, budget);
+  if (terms.length === 0) return undefined;
+  if (next.every(({ formerIds }) => formerIds.size === 0)) return widened(terms, old, next, budget);
+  const restored = next.map(withFormerIds);
+  const others = gainedTerms(old, restored, budget);
+  if (others.length > 0) {
+    const widenedBy = terms.includes(BY_ID) ? [...new Set([...others, BY_ID])] : others;
+    return widened(widenedBy, old, restored, budget);
+  }
+  const renames = renamesAmong(next);
+  // Otherwise, `alternatives` only follows the new id of a rule for other requests.
+  return renames.length > 0 ? { widenedBy: [BY_ID], renames } : undefined;
+}
+
+function widened(
+  widenedBy: readonly string[],
+  old: readonly ResolvedRule[],
+  next: readonly ResolvedRule[],
+  budget: SearchBudget,
+): Widening {
+  return liftsApproval(old, next, budget) ? { widenedBy, isWithoutApproval: true } : { widenedBy };
 }
 
 /** Covers both kinds of key: those that typed signing rules close to raw signing, and the exempt ones. */

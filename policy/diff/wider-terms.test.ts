@@ -98,7 +98,7 @@ it.each([
   { limits: [{ max: 5, per: '1d', by: 'key' }] },
   { operations: ['sign-jwt'], guards: [{ unique: 'request.jwt.sub' }] },
   { 'dormant-after': '30d' },
-])('renaming a rule with %j is a gain, because its state starts afresh', (terms) => {
+])('renaming a rule with %j is a gain, because its new id escapes a freeze', (terms) => {
   expect(diff(rule(terms), rule({ ...terms, id: 'new' })).access).toMatchObject([
     { change: 'gains', widenedBy: expect.arrayContaining(['counters']) },
   ]);
