@@ -26,7 +26,7 @@ import { overlapMarkOf, withOverlaps } from './overlap-mark.ts';
 import { profileFindings } from './profile-check.ts';
 import type { PolicyReadResult, PolicyToRead } from './reader.ts';
 
-const SHOWN_OVERLAPS = 20;
+const SHOWN_LINES = 20;
 /** The kinds of finding that a valid policy gets when its dates pass, or when a restore loses a key that it names. */
 const LAPSES: ReadonlySet<string | undefined> = new Set([
   'rotation-window-closed',
@@ -99,7 +99,7 @@ function overlapWarnings(
   const next = { ...change, loaded: { ...loaded, lasting: lastingAfter(old, change) } };
   const byRule = Map.groupBy(endingOverlaps(old, next, options.now), ({ tenantRule }) => tenantRule);
   return loaded.rules.flatMap(({ id, index }) => {
-    const message = firstLines(byRule.get(id) ?? []);
+    const message = overlapWarning(byRule.get(id) ?? []);
     return message === undefined ? [] : composed.places.issue(['rules', index], message);
   });
 }
@@ -122,7 +122,8 @@ function compared(
   return {
     isCompared: true,
     differences: diffLines({ ...result.diff, endingOverlaps: ending }, passkeyFingerprint),
-    overlapWarning: firstLines(ending),
+    overlapWarning: overlapWarning(ending),
+    afreshWarning: firstLines(carry.afresh, 'counts start afresh'),
     isWithinOneTenant: isWithin,
     introduced: [
       ...introducedTerms(active.loaded, next.loaded),
@@ -135,9 +136,12 @@ function compared(
   };
 }
 
-function firstLines(ending: readonly EndingOverlap[]): string | undefined {
-  const lines = [...new Set(ending.map(endingOverlapLine))];
+function overlapWarning(ending: readonly EndingOverlap[]): string | undefined {
+  return firstLines([...new Set(ending.map(endingOverlapLine))], 'overlaps end');
+}
+
+function firstLines(lines: readonly string[], rest: string): string | undefined {
   if (lines.length === 0) return undefined;
-  const more = lines.length > SHOWN_OVERLAPS ? [`${lines.length - SHOWN_OVERLAPS} more overlaps end`] : [];
-  return [...lines.slice(0, SHOWN_OVERLAPS), ...more].join('; ');
+  const more = lines.length > SHOWN_LINES ? [`${lines.length - SHOWN_LINES} more ${rest}`] : [];
+  return [...lines.slice(0, SHOWN_LINES), ...more].join('; ');
 }

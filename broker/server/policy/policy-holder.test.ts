@@ -486,6 +486,21 @@ describe('policy rollback', () => {
 });
 
 describe('policy file reloads', () => {
+  it('warns of a count that starts afresh, also if the file was already applied', async () => {
+    const limited = (terms: string) => `${ONE}    limits: [{ per: 1d, by: key, ${terms} }]\n`;
+    await writeFile(file, limited('max: 5'));
+    const held = await open();
+    await writeFile(file, limited('max: 5, epoch: 2'));
+    await held.reload();
+    await held.reload();
+    expect(held.voidWarning).toBe(
+      'the limit of the rule `signs` starts afresh in epoch 2, without its count',
+    );
+    await writeFile(file, limited('max: 4, epoch: 2'));
+    await held.reload();
+    expect(held.voidWarning).toBeUndefined();
+  });
+
   it('reloads when the file changes', async () => {
     const held = await open();
     await held.startWatching();

@@ -420,7 +420,7 @@ export class PolicyHolder {
     );
   }
 
-  /** The approvals and overlaps that activating the current policy ended. It is kept because the file watcher usually precedes `policy reload`. */
+  /** The counts, approvals and overlaps that activating the current policy ended. It is kept because the file watcher usually precedes `policy reload`. */
   get voidWarning(): string | undefined {
     return this.#voided?.hash === this.#policy.hash ? this.#voided.warning : undefined;
   }
@@ -697,7 +697,7 @@ export class PolicyHolder {
       request,
       (change) => (clearance) => this.#commit(change, clearance),
     );
-    const { policy, requirement, voidWarning, overlapWarning } = activated;
+    const { policy, requirement, voidWarning, overlapWarning, afreshWarning } = activated;
     try {
       await write?.();
     } catch (error) {
@@ -718,7 +718,7 @@ export class PolicyHolder {
     }
     this.#enforce(activated);
     this.#options.log('info', 'policy activated', { hash, rules: policy.ruleCount });
-    const warning = [overlapWarning, voidWarning].filter(Boolean).join('; ') || undefined;
+    const warning = [afreshWarning, overlapWarning, voidWarning].filter(Boolean).join('; ') || undefined;
     this.#voided = { hash, warning };
     if (warning) this.#options.log('warn', warning, { hash });
     return policy;

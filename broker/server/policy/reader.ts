@@ -51,6 +51,8 @@ export interface PolicyReadResult extends WithFirstFindings {
   readonly lastingOverlaps?: OverlapMark;
   /** The first overlaps that the change ends. */
   readonly overlapWarning?: string | undefined;
+  /** The first counts that the change starts afresh. */
+  readonly afreshWarning?: string | undefined;
   /** What `CountKeeper` must store before the change is committed. Set if `isCompared`. */
   readonly counts?: CountHistory | undefined;
   /** Terms that older releases cannot load, and that the previous policy lacks. Set if `isCompared`. */
