@@ -6,6 +6,7 @@ import { type PolicyText, readPolicyText } from '../load/policy-text.ts';
 import type { SourceIssue } from '../source/source-issue.ts';
 import { type AccessSearch, accessChanges, foundChanges } from './diff-access.ts';
 import { type PartChange, partChanges } from './diff-parts.ts';
+import { rawDecryptionGains } from './freed-raw-decryption.ts';
 import type { EndingOverlap } from './lasting-overlaps.ts';
 import { otherGains } from './other-gains.ts';
 import { voidedRules } from './voided-rules.ts';
@@ -56,7 +57,9 @@ export function diffPolicyTexts(
   const voids = voidedRules(before.loaded, after.loaded);
   const access = accessChanges(before, after, parts, maxSteps, now);
   const others = otherGains(before, after);
-  const search: AccessSearch = others.isCut ? { isCut: true, partialAccess: foundChanges(access) } : access;
+  const found = [...foundChanges(access), ...rawDecryptionGains(before, after)];
+  const isCut = access.isCut || others.isCut;
+  const search: AccessSearch = isCut ? { isCut, partialAccess: found } : { isCut, access: found };
   const { kept, afresh } = carry ?? planCarry(before.loaded, after.loaded);
   return {
     ok: true,

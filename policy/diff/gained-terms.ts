@@ -122,7 +122,9 @@ class AllowRuleComparer {
       if (!precedes(shadow, old)) return [];
       if (!mayShareRequests(shadow.rule, rule.rule)) return [];
       const term = this.#stricterTerm(shadow, rule);
-      if (term === undefined || this.#isStillShadowed(rule, shadow)) return [];
+      if (term === undefined) return [];
+      const takesRegions = term === 'other-regions' && this.#comesToHold(old, rule, shadow);
+      if (!takesRegions && this.#isStillShadowed(rule, shadow)) return [];
       return [`the precedence of rule ${shadow.rule.id} (${term})`];
     });
   }
@@ -147,6 +149,13 @@ class AllowRuleComparer {
     // The caller chooses between an ordinary and an emergency approval.
     if (first.emergency !== second.emergency) return undefined;
     return this.#wider(shadow, rule).some((term) => term.startsWith('quorum')) ? 'quorum' : undefined;
+  }
+
+  /** A request that `rule` holds to its terms may run in its regions, even if another rule precedes it. */
+  #comesToHold(old: ResolvedRule, rule: ResolvedRule, shadow: ResolvedRule): boolean {
+    if (!rule.mayBeHeld || old.precedence.holds(old.rule, shadow.rule)) return false;
+    this.#budget.spend(this.#next.length);
+    return this.#next.some((one) => rule.precedence.holds(rule.rule, one.rule));
   }
 
   /** True if a new rule before `rule` takes every request that `shadow` took. Its own gains are found separately. */

@@ -76,3 +76,34 @@ it("finds a gain if the platform's rule for `decrypt` no longer holds a tenant's
   expect(diff(before, [[], raw])).toContain('somebody may gain by the change to rule main');
   expect(possibleGain(policy(before), policy([[], raw]))).toContain('`shop.signs` may allow');
 });
+
+const RAW = { id: 'raw', operations: ['decrypt-raw'] };
+const DECRYPTS = { operations: ['decrypt'], ...limit(5) };
+
+it.each<[string, Rules, Rules]>([
+  ['goes', [[{ ...DECRYPTS, ...TRIAL }, RAW]], [[RAW]]],
+  ['goes, and the other is renamed', [[{ ...DECRYPTS, ...TRIAL }, RAW]], [[{ ...RAW, id: 'new' }]]],
+  [
+    'names the other as an alternative',
+    [[{ ...DECRYPTS, ...TRIAL }, RAW]],
+    [[{ ...DECRYPTS, id: 'trial', alternatives: ['raw'] }, RAW]],
+  ],
+  [
+    "names a tenant's as an alternative",
+    [[DECRYPTS], [{ operations: ['decrypt-raw'] }]],
+    [[{ ...DECRYPTS, alternatives: ['shop.signs'] }], [{ operations: ['decrypt-raw'] }]],
+  ],
+])('says who gains `decrypt-raw` if the rule for `decrypt` that held it %s', (_name, before, after) => {
+  expect(diff(before, after)).toMatch(/gains wider decrypt-raw with .*: the change to the terms of rule /);
+});
+
+it('finds no gain if a rule for `decrypt` still holds a renamed one for `decrypt-raw`', () => {
+  const rules = (id: string): Rules => [[DECRYPTS], [{ ...RAW, id }]];
+  expect(diff(rules('shop.a'), rules('shop.b'))).not.toMatch(/may gain|gains wider/);
+});
+
+it('finds a gain if a rule with more regions comes to hold the rule that preceded it', () => {
+  const abroad = { id: 'trial', ...limit(5), 'other-regions': ['*'] };
+  const named = { ...abroad, alternatives: ['main'] };
+  expect(diff([[{}, named]], [[{}, { ...abroad, ...TRIAL }]])).toContain('(other-regions)');
+});

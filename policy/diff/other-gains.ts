@@ -3,7 +3,6 @@
 import { namesHeirOf } from '../load/lifecycle-guards.ts';
 import type { LoadedKeyTerms } from '../load/load-keys.ts';
 import type { PolicyText } from '../load/policy-text.ts';
-import { holdsOnlyAsDecrypt } from '../load/raw-decryption.ts';
 import { canonical } from '../names/canonical.ts';
 import { matchesPattern, type Pattern, patternCovers, patternsOverlap } from '../rule/pattern.ts';
 import type { WrittenPolicy } from '../schema/schema.ts';
@@ -24,7 +23,7 @@ import {
   WEIGHTS,
   type WrittenKeyEntry,
 } from './directions.ts';
-import { freedRules } from './restrictive-change.ts';
+import { freedRawDecryption } from './freed-raw-decryption.ts';
 import { writtenPolicy } from './wider-terms.ts';
 
 /** Names the items that may grant more, such as `role auditors` or `governance`. Both policies must be valid. */
@@ -52,22 +51,13 @@ export function otherGains(before: PolicyText, after: PolicyText): GainSearch {
     keys: named('key', widerKeyEntries(before, after)),
     clock: isWider(CLOCK, old.clock, next.clock) ? ['clock'] : [],
     weights: isWider(WEIGHTS, old.weights, next.weights) ? ['weights'] : [],
-    rules: named('rule', [...combined.found, ...freedRawDecryption(before, after)]),
+    rules: named('rule', [...combined.found, ...freedRawDecryption(before, after).map(({ was }) => was.id)]),
     // These take effect only through the rules and key entries that refer to them.
     calendars: [],
     limits: [],
     certificateProfiles: [],
   };
   return { found: Object.values(bySection).flat(), isCut: combined.isCut };
-}
-
-/** Names the rules for `decrypt` that no longer hold one for `decrypt-raw`. The list of access compares one operation at a time. */
-function freedRawDecryption(before: PolicyText, after: PolicyText): string[] {
-  if (!before.loaded.rules.some(({ operations }) => operations.includes('decrypt-raw'))) return [];
-  return freedRules(before, after)
-    .filter(({ was, freed }) => holdsOnlyAsDecrypt(was) && freed.operations.includes('decrypt-raw'))
-    .map(({ was }) => was.id)
-    .toArray();
 }
 
 /** Returns the dotted paths of one key's settings that are weaker in `after`, whichever entries match it. */
