@@ -51,6 +51,6 @@ it.each([
 it('a refusal under several rules names the limit that recovers first', () => {
   const refusals = new RuleRefusals();
   for (const one of [exhausted(LIFE), exhausted(MONTHLY, 9), exhausted(HOURLY, 5), exhausted(LIFE)])
-    refusals.add(one);
+    refusals.add('r', one);
   expect(refusals.soonest?.limit).toBe(HOURLY);
 });

@@ -60,7 +60,8 @@ export class ClusterPolicyChanges {
   constructor(options: ClusterPolicyChangesOptions, follower: PolicyFollower) {
     this.#options = options;
     this.#follower = follower;
-    options.holder.keepsOverlaps = () => membersWithout(options.cluster, 'tenant overlaps').length > 0;
+    const keepsOverlaps = (): boolean => membersWithout(options.cluster, 'tenant overlaps').length > 0;
+    options.holder.keepsOverlaps = keepsOverlaps;
   }
 
   /** @throws Failure REQUEST_INVALID listing every error in the policy; STATE_UNAVAILABLE */
