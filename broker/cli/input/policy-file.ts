@@ -10,7 +10,12 @@ import {
   type PolicyOptions,
 } from '../../../policy/load/load.ts';
 import { type Finding, issuesOf } from '../../../policy/source/finding.ts';
-import { formatSourceIssue, PolicyError } from '../../../policy/source/source-issue.ts';
+import {
+  formatSourceIssue,
+  messageWithHints,
+  PolicyError,
+  type SourceIssue,
+} from '../../../policy/source/source-issue.ts';
 import { lastmile } from '../../common/command-hint.ts';
 import { CliError, EXIT } from '../../common/errors/cli-error.ts';
 import type { CliContext } from '../shared/context.ts';
@@ -59,4 +64,15 @@ export function requireValid({ issues }: LoadedPolicy): void {
   if (issues.length === 0) return;
   const cause = new PolicyError(issues);
   throw new CliError(EXIT.failed, `the policy is invalid:\n${cause.message}`, { cause });
+}
+
+/** For a policy that a command has drafted. @throws CliError listing every error in it */
+export function requireValidEdit({ issues }: LoadedPolicy): void {
+  if (issues.length > 0) throw new CliError(EXIT.failed, refusedEditText('the policy', issues));
+}
+
+/** Omits lines and indexes, which are those of a draft that the user never sees. */
+export function refusedEditText(what: string, issues: readonly SourceIssue[]): string {
+  const lines = issues.map((issue) => `${issue.path.replace(/\[\d+\]/g, '')}: ${messageWithHints(issue)}`);
+  return [`this change would make ${what} invalid, so nothing was changed:`, ...new Set(lines)].join('\n');
 }
