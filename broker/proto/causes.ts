@@ -24,6 +24,7 @@ export const CAUSES = {
   // Administrative changes.
   'changed-concurrently': 'Another change overtook this request.',
   'change-in-progress': 'An earlier change has to end first.',
+  'proposal-outdated': 'The active policy is no longer the one that the change was made from.',
   'nothing-to-do': 'The request selects nothing, or what it would continue or end is not under way.',
   'change-rejected': "The cluster's review found the change invalid or not authorised.",
   'setting-conflict': 'The configuration or the policy is invalid, or rules out this change.',

@@ -368,6 +368,12 @@ export const STATE_FILES = {
     kind: 'database',
     holds: 'The copy from before a migration, while it is written.',
   },
+  overrideProof: {
+    ...TEMPORARY,
+    name: 'override-<hex>',
+    kind: 'file',
+    holds: "Proves access to the broker's host, while `policy apply --override` runs.",
+  },
   backupSnapshot: {
     ...TEMPORARY,
     name: 'snapshot-<id>',

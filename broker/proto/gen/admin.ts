@@ -295,6 +295,7 @@ import type { UpgradeBrokerRequest as _lastmile_v1_UpgradeBrokerRequest, Upgrade
 import type { UpgradeBrokerResponse as _lastmile_v1_UpgradeBrokerResponse, UpgradeBrokerResponse__Output as _lastmile_v1_UpgradeBrokerResponse__Output } from './lastmile/v1/UpgradeBrokerResponse.ts';
 import type { UseTotal as _lastmile_v1_UseTotal, UseTotal__Output as _lastmile_v1_UseTotal__Output } from './lastmile/v1/UseTotal.ts';
 import type { VersionRetirement as _lastmile_v1_VersionRetirement, VersionRetirement__Output as _lastmile_v1_VersionRetirement__Output } from './lastmile/v1/VersionRetirement.ts';
+import type { WeakenedQuorum as _lastmile_v1_WeakenedQuorum, WeakenedQuorum__Output as _lastmile_v1_WeakenedQuorum__Output } from './lastmile/v1/WeakenedQuorum.ts';
 import type { WitnessStatus as _lastmile_v1_WitnessStatus, WitnessStatus__Output as _lastmile_v1_WitnessStatus__Output } from './lastmile/v1/WitnessStatus.ts';
 import type { WrappedKey as _lastmile_v1_WrappedKey, WrappedKey__Output as _lastmile_v1_WrappedKey__Output } from './lastmile/v1/WrappedKey.ts';
 
@@ -599,6 +600,7 @@ export interface ProtoGrpcType {
       UpgradeBrokerResponse: MessageTypeDefinition<_lastmile_v1_UpgradeBrokerResponse, _lastmile_v1_UpgradeBrokerResponse__Output>
       UseTotal: MessageTypeDefinition<_lastmile_v1_UseTotal, _lastmile_v1_UseTotal__Output>
       VersionRetirement: MessageTypeDefinition<_lastmile_v1_VersionRetirement, _lastmile_v1_VersionRetirement__Output>
+      WeakenedQuorum: MessageTypeDefinition<_lastmile_v1_WeakenedQuorum, _lastmile_v1_WeakenedQuorum__Output>
       WitnessStatus: MessageTypeDefinition<_lastmile_v1_WitnessStatus, _lastmile_v1_WitnessStatus__Output>
       WrappedKey: MessageTypeDefinition<_lastmile_v1_WrappedKey, _lastmile_v1_WrappedKey__Output>
     }

@@ -64,6 +64,9 @@ interface PolicyActivation extends Authorship {
   readonly way?: string;
   /** True if its text is still stored, so that it can be read and reactivated. */
   readonly isKept: boolean;
+  readonly reason: string;
+  readonly weakened: readonly string[];
+  readonly isOverride: boolean;
 }
 
 export interface ActivationNote {
@@ -148,6 +151,9 @@ export async function listActivations(
     isGoverned: detail.governed === true,
     ...(typeof detail.way === 'string' ? { way: detail.way } : {}),
     isKept: hashes.has(text(detail.after)),
+    reason: text(detail.why),
+    weakened: Array.isArray(detail.weakened) ? detail.weakened.map(text) : [],
+    isOverride: detail.override === true,
   }));
 }
 

@@ -130,5 +130,6 @@ export async function describeFiles(config: LastmileConfig): Promise<BrokerFiles
     trustDomains: config.trustDomains.map(({ name }) => name),
     administrators: [...config.administrators],
     dnsName: config.broker.dnsName ?? '',
+    stateDirectory: config.state,
   };
 }

@@ -7,6 +7,7 @@ export interface ActivatePolicyRequest {
   'reason'?: (string);
   'stages'?: (_lastmile_v1_PolicyStagePlan | null);
   'atOnce'?: (boolean);
+  'override'?: (string);
 }
 
 export interface ActivatePolicyRequest__Output {
@@ -14,4 +15,5 @@ export interface ActivatePolicyRequest__Output {
   'reason': (string);
   'stages': (_lastmile_v1_PolicyStagePlan__Output | null);
   'atOnce': (boolean);
+  'override': (string);
 }

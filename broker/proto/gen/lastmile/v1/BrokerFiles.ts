@@ -10,6 +10,7 @@ export interface BrokerFiles {
   'trustDomains'?: (string)[];
   'administrators'?: (string)[];
   'dnsName'?: (string);
+  'stateDirectory'?: (string);
 }
 
 export interface BrokerFiles__Output {
@@ -21,4 +22,5 @@ export interface BrokerFiles__Output {
   'trustDomains': (string)[];
   'administrators': (string)[];
   'dnsName': (string);
+  'stateDirectory': (string);
 }

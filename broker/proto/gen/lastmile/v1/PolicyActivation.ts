@@ -16,6 +16,9 @@ export interface PolicyActivation {
   'attribution'?: (string);
   'isAnnounced'?: (boolean);
   'omittedDifferences'?: (number);
+  'reason'?: (string);
+  'weakened'?: (string)[];
+  'isOverride'?: (boolean);
 }
 
 export interface PolicyActivation__Output {
@@ -32,4 +35,7 @@ export interface PolicyActivation__Output {
   'attribution': (string);
   'isAnnounced': (boolean);
   'omittedDifferences': (number);
+  'reason': (string);
+  'weakened': (string)[];
+  'isOverride': (boolean);
 }

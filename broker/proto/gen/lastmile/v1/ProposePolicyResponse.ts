@@ -1,6 +1,7 @@
 // Original file: broker/proto/lastmile/v1/admin.proto
 
 import type { LogPosition as _lastmile_v1_LogPosition, LogPosition__Output as _lastmile_v1_LogPosition__Output } from '../../lastmile/v1/LogPosition.ts';
+import type { WeakenedQuorum as _lastmile_v1_WeakenedQuorum, WeakenedQuorum__Output as _lastmile_v1_WeakenedQuorum__Output } from '../../lastmile/v1/WeakenedQuorum.ts';
 
 export interface ProposePolicyResponse {
   'policyHash'?: (string);
@@ -9,6 +10,7 @@ export interface ProposePolicyResponse {
   'differences'?: (string)[];
   'log'?: (_lastmile_v1_LogPosition | null);
   'possibleGain'?: (string);
+  'weakened'?: (_lastmile_v1_WeakenedQuorum)[];
 }
 
 export interface ProposePolicyResponse__Output {
@@ -18,4 +20,5 @@ export interface ProposePolicyResponse__Output {
   'differences': (string)[];
   'log': (_lastmile_v1_LogPosition__Output | null);
   'possibleGain': (string);
+  'weakened': (_lastmile_v1_WeakenedQuorum__Output)[];
 }

@@ -1,0 +1,12 @@
+// Original file: broker/proto/lastmile/v1/admin.proto
+
+
+export interface WeakenedQuorum {
+  'rule'?: (string);
+  'reasons'?: (string)[];
+}
+
+export interface WeakenedQuorum__Output {
+  'rule': (string);
+  'reasons': (string)[];
+}
