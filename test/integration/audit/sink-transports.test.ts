@@ -12,6 +12,7 @@ import { createServer as createTlsServer } from 'node:tls';
 import { afterAll, expect, it, onTestFinished } from 'vitest';
 import { openExporter } from '../../../broker/api/egress/child/sinks/exporter.ts';
 import { jsonLine } from '../../../broker/api/egress/child/sinks/formats.ts';
+import { postJson } from '../../../broker/api/egress/child/webhook.ts';
 import { ocsfLine } from '../../../broker/api/egress/ocsf/event.ts';
 import type { SinkConfig } from '../../../broker/api/egress/sink-protocol.ts';
 import { SOURCE, sentEntry, sinkCertificates, sinkOf } from '../../fakes/audit/sinks.ts';
@@ -65,7 +66,6 @@ it.each([
   ['OK', [], undefined],
   ['{"partialSuccess":{"rejectedLogRecords":"2","errorMessage":"old"}}', [[2, ': "old"']], undefined],
   ['{"partialSuccess":{"rejectedLogRecords":5}}', [[5, '']], 'accepted no record'],
-  ['<html>Sign in</html>', [[0, expect.stringContaining('HTML page')]], 'HTML page'],
 ])(
   "an OTLP collector's HTTP 200 with the body %s counts as delivered, unless the sink is `mandatory` and rejected all records",
   async (answer, warnings, failure) => {
@@ -78,6 +78,45 @@ it.each([
     expect(mandatory).toEqual(failure && expect.stringContaining(failure));
   },
 );
+
+async function answering(type, body) {
+  const server = createHttpServer((_request, response) =>
+    response.writeHead(200, type ? { 'content-type': type } : {}).end(body),
+  );
+  return `http://127.0.0.1:${await portOf(server)}`;
+}
+
+const toSinks = (url) => ['jsonl', 'ocsf', 'otlp'].map((format) => send({ format, url }));
+const toWebhook = (url) => postJson({ url, timeoutMs: 10_000 }, '{}');
+
+it.each([
+  ['text/html; charset=utf-8', '<!DOCTYPE html><title>Sign in</title>'],
+  ['Text/HTML', 'Your session has expired'],
+  ['application/xhtml+xml', '<?xml version="1.0"?><html xmlns="http://www.w3.org/1999/xhtml"></html>'],
+])('HTTP 200 with a page of the type %s fails the delivery to sinks and webhooks', async (type, body) => {
+  const url = await answering(type, body);
+  const deliveries = [...toSinks(url), toWebhook(url)];
+  await Promise.all(deliveries.map((delivery) => expect(delivery).rejects.toThrow('HTML page')));
+});
+
+it.each([
+  [undefined, '<html>Sign in</html>'],
+  ['text/plain', '\ufeff\n<!-- portal -->\n<HTML lang="en">'],
+  ['application/json', '<script>location = "/login"</script>'],
+])('a sink recognises a page that has the type %s', async (type, body) => {
+  const deliveries = toSinks(await answering(type, body));
+  await Promise.all(deliveries.map((delivery) => expect(delivery).rejects.toThrow('HTML page')));
+});
+
+it.each([
+  ['text/html', ''],
+  ['text/html; charset=utf-8', 'OK\n'],
+  ['application/xml', '<?xml version="1.0"?><result>stored</result>'],
+  ['application/json', '{"echo":"<html>"}'],
+])('HTTP 200 with the type %s and the body %j counts as delivered', async (type, body) => {
+  const url = await answering(type, body);
+  expect(await Promise.all([...toSinks(url), toWebhook(url)])).toHaveLength(4);
+});
 
 it.each([
   ['/otlp', ['/otlp', '/otlp/v1/logs', '/otlp/v1/logs']],

@@ -5,6 +5,7 @@ import { request } from '../../../common/http/http-client.ts';
 import type { Egress } from '../../../common/http/proxy.ts';
 import { type Notification, notificationBody } from '../notification.ts';
 import { DeliveryError, reasonOf, retryAfter } from './outbound/delivery-error.ts';
+import { isHtmlType, MAX_ANSWER_BYTES, refuseWebPage } from './outbound/web-page.ts';
 
 export type Secret = Uint8Array;
 
@@ -64,10 +65,14 @@ export async function postJson(
 ): Promise<void> {
   const headers = { 'content-type': 'application/json', 'user-agent': 'lastmile-courier', ...extraHeaders };
   const options = { egress, tls: { ca }, headers, body, timeoutMs };
-  // The body of the response is not read.
-  const response = await request(new URL(url), options, (head) => head).catch((error: Error) => {
-    throw new DeliveryError(reasonOf(error));
+  await request(new URL(url), options, async ({ status, headers: answered, read }) => {
+    if (status < 200 || status > 299) {
+      throw new DeliveryError(`status ${status}`, retryAfter(answered['retry-after']));
+    }
+    // Any other body is not read, so that a slow one fails no delivery.
+    const type = answered['content-type'];
+    if (isHtmlType(type)) refuseWebPage(await read(MAX_ANSWER_BYTES), type);
+  }).catch((error: Error) => {
+    throw error instanceof DeliveryError ? error : new DeliveryError(reasonOf(error));
   });
-  if (response.status < 200 || response.status > 299)
-    throw new DeliveryError(`status ${response.status}`, retryAfter(response.headers['retry-after']));
 }

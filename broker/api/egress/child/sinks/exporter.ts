@@ -12,7 +12,7 @@ import { checkRoots } from '../outbound/roots.ts';
 import { jsonLine, LINE_START, otlpRequest, type SentEntry, syslogFrames } from './formats.ts';
 import { post, readHeaders, StatusError } from './http.ts';
 import { appendLines } from './lines-file.ts';
-import { isHtml, readPartialSuccess, signalUrl } from './otlp.ts';
+import { readPartialSuccess, signalUrl } from './otlp.ts';
 import { sendStream } from './stream.ts';
 
 /** Makes one attempt. Resolves if the entries must not be resent. `warn` reports entries that the receiver rejected. */
@@ -49,11 +49,9 @@ export function openExporter(sink: SinkConfig, source: SinkSource, egress?: Egre
   return splitIfTooLarge(async (entries, warn) => {
     const answer = await sendLogs(gzipSync(otlpRequest(entries, source, Date.now()), { level: 1 }));
     const { rejected, reason } = readPartialSuccess(answer);
-    const why = isHtml(answer)
-      ? ': the answer is an HTML page, check `url`'
-      : quoteReceiver(reason, secretHeaders);
+    const why = quoteReceiver(reason, secretHeaders);
     // A mandatory sink that stores nothing must stop key use. Sending these again creates no duplicates.
-    if (sink.isMandatory && (rejected >= entries.length || isHtml(answer)))
+    if (sink.isMandatory && rejected >= entries.length)
       throw new DeliveryError(`the collector accepted no record${why}`);
     if (rejected > 0 || why !== '') warn?.(Math.min(rejected, entries.length), why);
   });

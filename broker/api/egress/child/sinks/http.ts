@@ -3,6 +3,7 @@
 import { validateHeaderName, validateHeaderValue } from 'node:http';
 import { type HttpRequest, request } from '../../../../common/http/http-client.ts';
 import { DeliveryError, quoteReceiver, retryAfter } from '../outbound/delivery-error.ts';
+import { MAX_ANSWER_BYTES, refuseWebPage } from '../outbound/web-page.ts';
 import { readErrorMessage } from './otlp.ts';
 
 export class StatusError extends DeliveryError {
@@ -19,14 +20,16 @@ interface Post extends HttpRequest {
   readonly secretHeaders: Readonly<Record<string, string>>;
 }
 
-const MAX_ANSWER_BYTES = 64 * 1024;
-
 /** Returns the start of a 2xx response body. Does not follow redirects. @throws DeliveryError, or the system error */
 export function post(url: URL, body: string | Buffer, options: Post): Promise<Buffer> {
   const { secretHeaders } = options;
   const headers = { 'user-agent': 'lastmile-courier', ...options.headers, ...secretHeaders };
   return request(url, { ...options, headers, body }, async ({ status, headers, read }) => {
-    if (status >= 200 && status < 300) return await read(MAX_ANSWER_BYTES);
+    if (status >= 200 && status < 300) {
+      const accepted = await read(MAX_ANSWER_BYTES);
+      refuseWebPage(accepted, headers['content-type']);
+      return accepted;
+    }
     // Report the status even if the body is cut off.
     const answer = await read(MAX_ANSWER_BYTES).catch(() => Buffer.alloc(0));
     const reason = quoteReceiver(readErrorMessage(answer, headers['content-type']), secretHeaders);

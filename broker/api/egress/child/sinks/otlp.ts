@@ -1,6 +1,7 @@
 /** The rules of OTLP/HTTP that logs, traces and metrics share: the URL of a signal, and the content of a response. */
 
 import protobuf from 'protobufjs/minimal.js';
+import { isWebPage } from '../outbound/web-page.ts';
 
 const VARINT = 0;
 const LENGTH_DELIMITED = 2;
@@ -30,11 +31,7 @@ export function readPartialSuccess(body: Buffer): { rejected: number; reason: st
 /** The reason in an error response: `message` of a google.rpc.Status, or else the body itself unless it is HTML. */
 export function readErrorMessage(body: Buffer, contentType = ''): string {
   if (contentType.includes('protobuf')) return textOf(protobufFields(body).get(2));
-  return textOf(parseJson(body)?.['message']) || (isHtml(body) ? '' : body.toString());
-}
-
-export function isHtml(body: Buffer): boolean {
-  return /^\s*<(!doctype|html)/i.test(body.toString('utf8', 0, 256));
+  return textOf(parseJson(body)?.['message']) || (isWebPage(body) ? '' : body.toString());
 }
 
 function textOf(value: unknown): string {
