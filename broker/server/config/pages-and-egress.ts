@@ -39,8 +39,8 @@ const events = z
   .array(z.enum(NOTIFICATION_TYPES))
   .min(1)
   .max(NOTIFICATION_TYPES.length)
-  // Receivers that predate `anomaly.finding` may reject it, and their retries would fill the queue.
-  .default(NOTIFICATION_TYPES.filter((type) => !type.startsWith('anomaly.')));
+  // Most findings are notices about ordinary changes, and an alert already has its own event.
+  .default(NOTIFICATION_TYPES.filter((type) => type !== 'anomaly.finding'));
 
 const approverGroups = z
   .array(z.string().regex(/^[^\s,]{1,128}$/, 'must be the name of one group'))
@@ -86,7 +86,7 @@ export const destinationSchema = group({
   }),
   events: setting(events, {
     description:
-      'The event types to deliver. `anomaly.finding` (every finding) and `anomaly.alert` (alerts only) are delivered only if they are listed.',
+      'The event types to deliver. By default, all but `anomaly.finding`, which also reports findings that are not alerts.',
     reload: LIVE,
     security: rules.FEWER_WEAKENS,
   }),

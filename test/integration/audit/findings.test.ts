@@ -33,7 +33,7 @@ beforeAll(async () => {
     prepare: async (directory) => {
       writeFileSync(join(directory, 'secret'), 'a secret of more than 24 bytes', { mode: 0o600 });
       const destinations = [
-        { name: 'old', webhook: webhook('old') },
+        { name: 'default', webhook: webhook('default') },
         { name: 'security', events: ['anomaly.finding'], webhook: webhook('security') },
         { name: 'pager', events: ['anomaly.alert'], webhook: webhook('pager') },
       ];
@@ -91,6 +91,7 @@ test('the anomaly detection guide works as written, and a canary key finding app
   });
   await vi.waitFor(() => {
     expect(received.toSorted((a, b) => a.path.localeCompare(b.path))).toMatchObject([
+      { path: '/default', type: 'anomaly.alert' },
       { path: '/pager', type: 'anomaly.alert', data: { alertReason: 'a canary key' } },
       { path: '/security', data: { finding: finding.id, frozen: true } },
     ]);
