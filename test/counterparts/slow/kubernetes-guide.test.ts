@@ -122,12 +122,12 @@ counterpart('the Kubernetes guide on a real node', [MICROMAMBA, GCC], () => {
   }, 1_800_000);
   afterAll(() => node?.[Symbol.asyncDispose]());
 
-  test('three brokers serve a pod by its service account after 8 commands', {
+  test('three brokers serve a pod by its service account after 10 commands', {
     timeout: 900_000,
   }, async () => {
     await startFromNothing('three');
     const commands = new Guide(GUIDE, { cwd: home }).take('Start three brokers');
-    expect(commands.replaceAll('\\\n', '').split('\n')).toHaveLength(8);
+    expect(commands.replaceAll('\\\n', '').split('\n')).toHaveLength(10);
     expect(await guide.follow('Start three brokers')).toMatch(/^[0-9a-f]{128}$/m);
     await expectServing(3);
     await lastmile('audit verifier-key --out log.vkey');
@@ -165,6 +165,16 @@ counterpart('the Kubernetes guide on a real node', [MICROMAMBA, GCC], () => {
       await sh(`${KUBECTL} scale statefulset/lastmile --replicas 2`);
       await expectLog('lastmile-1', 'this overlay has one broker and no database');
       await sh(`${KUBECTL} scale statefulset/lastmile --replicas 1`);
+    });
+
+    test('deleting the overlay and applying it again keeps the keys and the audit log', async () => {
+      await sh(`kubectl delete --kustomize overlay; kubectl apply --kustomize overlay
+        ${KUBECTL} rollout status statefulset/lastmile`);
+      await forward(`${KUBECTL} port-forward lastmile-0 7443 7444 &`);
+      await expect
+        .poll(() => sh(`${IN_WORKLOAD} lastmile public-key billing/jwt`), EVENTUALLY)
+        .toBe(publicKey);
+      expect(await lastmile('audit verify --verifier-key @log.vkey')).toMatch(/^result: +valid$/m);
     });
 
     test('the cluster keeps the broker’s keys, policy and audit log', async () => {

@@ -1,6 +1,6 @@
 // Builds deploy/kubernetes with kustomize, and checks the manifests without running them.
 
-import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
@@ -125,6 +125,20 @@ test.each([
     `lastmile init --production --for kubernetes --user auto --directory label-${isNeeded} --administrator spiffe://example.org/human/alice --module /hsm.so --label a --image hsm:1 ${options}`,
   );
   expect([code, printed.includes('csi-ephemeral-volume-profile')]).toEqual([0, isNeeded]);
+});
+
+test('no kustomization owns a namespace or a claim, and a printed step creates the namespace', async () => {
+  writeFileSync(join(parent, 'kept.pin'), '1234');
+  const { printed } = await new Guide('docs/guides/install-kubernetes.md', { cwd: parent }).run(
+    'lastmile init --production --for kubernetes --directory kept --administrator spiffe://example.org/human/alice --module /hsm.so --label a --image hsm:1 --pin-file kept.pin',
+  );
+  expect(printed).toMatch(/kubectl apply --filename \S*kept\/namespace.yaml\s+kubectl apply --kustomize/);
+  expect(readFileSync(join(parent, 'kept/namespace.yaml'), 'utf8')).toContain('kind: Namespace');
+  const overlays = ['kept', ...['development', 'production', 'cluster'].map((name) => join(SHIPPED, name))];
+  const kinds = overlays.flatMap((overlay) => built(overlay)).map(({ kind }) => kind);
+  expect(kinds).toContain('StatefulSet');
+  expect(kinds).not.toContain('Namespace');
+  expect(kinds).not.toContain('PersistentVolumeClaim');
 });
 
 test('the cluster manifests give three brokers the same settings but for the log name, separate nodes, and one eviction at a time', () => {

@@ -233,6 +233,8 @@ test.runIf(IS_ROOT)(
       sh(`${pod.network.join(' ')} lastmile ${words} --instance overlay --timeout 60`);
     await pod.start();
     await lastmile('workload add billing --key billing/jwt --allow sign --kubernetes billing/api');
+    const owned = kubectl(parent, ['kustomize', 'overlay/workloads/billing']);
+    expect(owned.map(({ kind }) => kind)).toEqual(['ConfigMap']);
     expect(parse(readFileSync(at('overlay/workloads/billing/pod.yaml'), 'utf8')).spec).toMatchObject({
       securityContext: { runAsNonRoot: true, seccompProfile: { type: 'RuntimeDefault' } },
       containers: [{ securityContext: { allowPrivilegeEscalation: false, capabilities: { drop: ['ALL'] } } }],

@@ -35,6 +35,7 @@ import { administratorFiles, indented, newKeyCommand, pinStep } from './producti
 import { alreadySetUp, appliedOptions, existingConfig, type InitOutcome } from './repeated-init.ts';
 
 const TRUST_BUNDLE = POD.identityFiles.trustBundle;
+const NAMESPACE_FILE = 'namespace.yaml';
 const JWKS = 'kubernetes.jwks';
 const OBJECT_NAME = /^[a-z0-9]([a-z0-9.-]{0,251}[a-z0-9])?$/;
 
@@ -75,7 +76,7 @@ export async function initOverlay(
   if (pinFile !== undefined) {
     overlay.copy('secrets/pins/token-a', requireFile('--pin-file', pinFile));
     // Without the PIN, the user creates the namespace for its Secret.
-    overlay.addResource('namespace.yaml', options.isShared ? NAMESPACE + RESTRICTED : NAMESPACE);
+    overlay.set(NAMESPACE_FILE, options.isShared ? NAMESPACE + RESTRICTED : NAMESPACE);
   }
   if (flags.hsmClient !== undefined) addHsmClient(overlay, resolve(context.cwd, flags.hsmClient));
   await trustServiceAccounts(context, overlay, flags);
@@ -199,6 +200,9 @@ function nextSteps(context: CliContext, flags: ProductionFlags, plan: Production
     [
       'Start the deployment, and forward the ports of its first pod:',
       ...(certificateSecretOf(flags) === undefined ? admitCsiDriver(plan.texts) : []),
+      ...(flags.pinFile === undefined
+        ? []
+        : [`kubectl apply --filename ${shellPath(join(directory, NAMESPACE_FILE))}`]),
       `kubectl apply --kustomize ${shellPath(directory)}`,
       `${KUBECTL} rollout status statefulset/${POD.statefulSet}`,
       `${KUBECTL} port-forward ${POD.statefulSet}-0 7443 7444 &`,
@@ -259,7 +263,7 @@ spec:
 `;
 }
 
-const NAMESPACE = `# Deleting the namespace, as \`kubectl delete --kustomize\` does, deletes the claims with the state and the audit logs.
+const NAMESPACE = `# kustomization.yaml does not list this file, so that deleting the overlay leaves the claims with the state and the audit logs.
 apiVersion: v1
 kind: Namespace
 metadata:

@@ -4,6 +4,7 @@ import { existsSync } from 'node:fs';
 import { join } from 'node:path';
 import { formatYaml } from '../../../../policy/source/edit.ts';
 import { parseYamlSource } from '../../../../policy/source/source.ts';
+import { shellPath } from '../../../common/command-hint.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import { pemCertificates } from '../../../common/text/pem.ts';
 import { readTextSync } from '../../../common/text/read-file.ts';
@@ -21,6 +22,8 @@ interface PodClient {
   readonly trustBundle: string;
 }
 
+/** The kustomization omits this file, because deleting its namespace would delete everything in it. */
+const ACCOUNT_FILE = 'account.yaml';
 const INSTANCE = '/var/run/lastmile';
 const KEY_DIRECTORY = '/var/run/lastmile-key';
 
@@ -31,6 +34,7 @@ export const serviceAddress = ({ namespace }: Overlay): string => `lastmile.${na
 export function podSteps(overlay: Overlay, name: string): string[] {
   const directory = podDirectory(overlay, name);
   return [
+    `kubectl apply --server-side --field-manager lastmile --filename ${shellPath(join(directory, ACCOUNT_FILE))}`,
     applyPodFilesCommand(directory),
     `give your pod the variables and volumes of ${join(directory, 'pod.yaml')}`,
   ];
@@ -56,7 +60,6 @@ export function podFiles(overlay: Overlay, client: PodClient): Files {
   const kustomization = {
     apiVersion: 'kustomize.config.k8s.io/v1beta1',
     kind: 'Kustomization',
-    resources: ['account.yaml'],
     configMapGenerator: [{ name: `lastmile-${name}`, namespace, files: ['profile.json', 'bundle.pem'] }],
     generatorOptions: { disableNameSuffixHash: true },
   };
@@ -67,13 +70,10 @@ export function podFiles(overlay: Overlay, client: PodClient): Files {
       json({ ...profile, trustBundle: 'bundle.pem', key: `${KEY_DIRECTORY}/${name}.key` }),
     ],
     [at('pod.yaml'), formatYaml(examplePod(overlay, client, namespace, account))],
-    [
-      at('kustomization.yaml'),
-      `# Do not run \`kubectl delete\` on this directory: that would delete the namespace.\n${formatYaml(kustomization)}`,
-    ],
+    [at('kustomization.yaml'), formatYaml(kustomization)],
   ];
   return [
-    ...missingFiles([[at('account.yaml'), resources.map(formatYaml).join('---\n')]]),
+    ...missingFiles([[at(ACCOUNT_FILE), resources.map(formatYaml).join('---\n')]]),
     ...editable.filter(([file]) => !existsSync(file)),
   ];
 }
