@@ -42,7 +42,7 @@ export function foundChanges(search: AccessSearch): readonly AccessChange[] {
 }
 
 /** A few seconds of CPU time. */
-const MAX_STEPS = 10_000_000;
+export const MAX_STEPS = 10_000_000;
 const STEPS_PER_CHANGE = 100;
 const CHARACTERS_PER_STEP = 32;
 /** A trust domain and one path segment. */
@@ -56,7 +56,7 @@ interface KeyPattern extends Labelled {
   readonly entry?: { readonly side: Side; readonly settings: LoadedKeyTerms };
 }
 
-interface KeyClass extends ComparedKey {
+export interface KeyClass extends ComparedKey {
   /** Each rule that names these keys, with the pattern by which it does. */
   readonly rules: ReadonlyMap<ComparedRule, Pattern | undefined>;
   /** Equal for classes with the same entries of `keys` and the same certificate profiles. */
@@ -79,21 +79,42 @@ export function accessChanges(
   const all = comparedRules(policies, parts);
   const rules = now === undefined ? all : withoutPastFreezes(all, now);
   const budget = new SearchBudget(maxSteps);
-  const collector = new ChangeCollector(all.length, budget);
+  const found = new Map<string, { readonly change: AccessChange; readonly order: number }>();
+  const finder = new ChangeFinder(budget, (change, matching) => {
+    found.set(JSON.stringify(change), { change, order: orderOf(matching, all.length) });
+  });
+  const changes = () => [...found.values()].sort((a, b) => a.order - b.order).map(({ change }) => change);
   try {
-    for (const names of nameClasses(keyPatterns(policies, rules, parts), 1, budget))
-      collector.examine(keyClass(policies, names));
+    for (const key of changedKeyClasses(policies, rules, parts, budget)) finder.examine(key);
     const keyless = rules.filter(({ rule }) => rule.operations.includes('random'));
-    collector.examine({
+    finder.examine({
       ...keyClass(policies, { sample: [], matches: [] }),
       sample: undefined,
       rules: new Map(keyless.map((rule) => [rule, undefined])),
     });
   } catch (error) {
-    if (error instanceof BudgetExhausted) return { partialAccess: collector.changes(), isCut: true };
+    if (error instanceof BudgetExhausted) return { partialAccess: changes(), isCut: true };
     throw error;
   }
-  return { access: collector.changes(), isCut: false };
+  return { access: changes(), isCut: false };
+}
+
+/** Changes come in the file order of the changed rules, and then of the unchanged ones. */
+function orderOf(matching: readonly ComparedRule[], ruleCount: number): number {
+  const changed = matching.find(({ isChanged }) => isChanged);
+  if (changed !== undefined) return changed.position;
+  return ruleCount + (matching.find(({ rule }) => rule.effect === 'allow')?.position ?? 0);
+}
+
+/** Yields the classes of keys whose rules or settings changed. @throws BudgetExhausted */
+export function* changedKeyClasses(
+  policies: Policies,
+  rules: readonly ComparedRule[],
+  parts: readonly PartChange[],
+  budget: SearchBudget,
+): Generator<KeyClass> {
+  for (const names of nameClasses(keyPatterns(policies, rules, parts), 1, budget))
+    yield keyClass(policies, names);
 }
 
 /** Lists every pattern that can make a policy treat two keys differently. */
@@ -161,20 +182,18 @@ function keyChanges({ changedSettings, changedTyping }: KeyClass, operation: Ope
   return operation === 'sign' ? [...changedSettings, ...changedTyping] : changedSettings;
 }
 
-class ChangeCollector {
-  readonly #ruleCount: number;
+/** @param matching the rules of both policies that match the change's workloads, keys and operation */
+type OnChange = (change: AccessChange, matching: readonly ComparedRule[]) => void;
+
+/** Reports the changes in access to classes of keys. It skips a comparison that an earlier class already needed. */
+export class ChangeFinder {
   readonly #budget: SearchBudget;
+  readonly #onChange: OnChange;
   readonly #compared = new Set<string>();
-  readonly #found = new Map<string, { readonly change: AccessChange; readonly order: number }>();
 
-  constructor(ruleCount: number, budget: SearchBudget) {
-    this.#ruleCount = ruleCount;
+  constructor(budget: SearchBudget, onChange: OnChange) {
     this.#budget = budget;
-  }
-
-  /** In the file order of the changed rules, and then of the unchanged ones. */
-  changes(): AccessChange[] {
-    return [...this.#found.values()].sort((a, b) => a.order - b.order).map(({ change }) => change);
+    this.#onChange = onChange;
   }
 
   /** @throws BudgetExhausted */
@@ -210,17 +229,14 @@ class ChangeCollector {
 
   #compare(key: KeyClass, operation: Operation, matching: ReadonlyMap<ComparedRule, Pattern>): void {
     const rules = [...matching.keys()];
-    const firstAllow = rules.find(({ rule }) => rule.effect === 'allow');
-    if (firstAllow === undefined) return;
+    if (!rules.some(({ rule }) => rule.effect === 'allow')) return;
     const workloads = this.#intersection([...matching.values()]);
     if (!this.#isNew(key, operation, rules, workloads)) return;
     const named = rules.flatMap((rule) => key.rules.get(rule) ?? []);
     const keys = this.#intersection([...named, ...keyChanges(key, operation)]);
-    const order = rules.find(({ isChanged }) => isChanged)?.position ?? this.#ruleCount + firstAllow.position;
     for (const found of operationChanges(rules, key, operation, this.#budget)) {
       this.#budget.spend(STEPS_PER_CHANGE + found.rules.length);
-      const change = { ...found, workloads, keys };
-      this.#found.set(JSON.stringify(change), { change, order });
+      this.#onChange({ ...found, workloads, keys }, rules);
     }
   }
 

@@ -212,7 +212,7 @@ function isRoleWithin(narrow: LoadedRole, wide: LoadedRole): boolean {
   );
 }
 
-function areCovered(narrow: readonly Pattern[], wide: readonly Pattern[]): boolean {
+export function areCovered(narrow: readonly Pattern[], wide: readonly Pattern[]): boolean {
   return narrow.every((one) => wide.some((other) => patternCovers(other, one)));
 }
 

@@ -60,7 +60,7 @@ export function resolvedTerms(
 }
 
 /** Replaces each list of groups with its members. */
-function resolvedQuorum(
+export function resolvedQuorum(
   text: PolicyText,
   written: WrittenRule['quorum'],
   quorum: Quorum | undefined,
