@@ -351,8 +351,6 @@ export interface PolicySet extends ApprovalPolicy {
   >;
   /** Returns the allow rules whose `workloads` match this SPIFFE ID, in file order. */
   ownRules(spiffeId: string, identity: IdentityInputs): OwnRule[];
-  /** Returns the IDs of the roles whose `members` match this SPIFFE ID. */
-  ownRoles(spiffeId: string): string[];
   /** False if a typed signing allow rule names the key, because raw signing could bypass that rule's constraints. */
   takesRawSigning(key: string): boolean;
   /** True if an allow rule with `sign` names the key, for any workload. */

@@ -91,6 +91,8 @@ export interface ApprovalPolicy {
   ruleDescription(rule: string): string;
   /** True if the SPIFFE ID is the approver's, which forbids approval. Also true for an unknown approver. */
   isOwnRequest(approver: string, spiffeId: string): boolean;
+  /** Returns the IDs of the roles whose `members` match this SPIFFE ID. */
+  ownRoles(spiffeId: string): string[];
   /** If undefined, write access to the file is enough to change the policy. */
   readonly governance: Governance | undefined;
   readonly ownership: { readonly tenants: readonly { readonly id: string }[] };

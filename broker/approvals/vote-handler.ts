@@ -32,6 +32,7 @@ import {
   isSameKey,
 } from './signatures/tally.ts';
 import { storedSignature } from './signatures/vote-signature.ts';
+import { checkSoleVoter } from './sole-voter.ts';
 import { VOIDED_OUTCOME } from './validity.ts';
 import type { ApprovalView } from './views/approval-view.ts';
 
@@ -74,7 +75,9 @@ export class VoteHandler {
       const open = await this.#requireVotable(this.#options.approvals.get(id), id, by);
       if (hasAttachment(open.act.content)) requireContent(id, await awaitStore(store.attachment(id)), proof);
       const context = votes.context();
-      const rejectionReason = checkApproverEligibility(person, open.quorum, votes.requesters(open), context);
+      const rejectionReason =
+        checkApproverEligibility(person, open.quorum, votes.requesters(open), context) ??
+        checkSoleVoter(person, open.quorum, open.act, context.policy);
       if (rejectionReason !== undefined) {
         const shortage = votes.shortage(open);
         throw new Failure(

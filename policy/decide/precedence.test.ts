@@ -95,7 +95,7 @@ describe("a tenant's rule", () => {
     ['lacks evidence', { evidence: { has: ['tpm'] } }, query()],
     ['lacks a context', { context: { require: ['ticket'] } }, query()],
     ['is for another network', { networks: ['192.0.2.0/24'] }, query()],
-    ['has a condition that fails', { when: 'claims.github.ref == "main"' }, query()],
+    ['has a condition that fails', { when: 'claims.east.ref == "main"' }, query()],
     ['cannot show a digest', {}, query({ content: 'digest' })],
     ['may have expired', { 'not-after': '2026-11-01T00:00:00Z' }, query({ clockDoubtMs: 5000 })],
     ['may be for its algorithm', { algorithms: ['ES384'] }, query({}, { algorithm: '' })],

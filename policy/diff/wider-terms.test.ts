@@ -7,6 +7,7 @@ import { diffLines } from './format-diff.ts';
 const X = ['11qYAYKxCrfVS_7TyWQHOg7hcvPapiMlrwIaaPcHURo', '8cX41WaGXcaVRbp4OU-ue2sWEOvCxRPfvsVB1ZDwVlg'];
 const person = (id, x) => ({
   id,
+  spiffeId: 'none',
   keys: [{ method: 'jws', publicKey: JSON.stringify({ kty: 'OKP', crv: 'Ed25519', x }) }],
 });
 const [ann, bob] = [person('ann', X[0]), person('bob', X[1])];

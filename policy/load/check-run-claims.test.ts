@@ -50,8 +50,25 @@ it('refuses a standing grant for a CI identity that is not bound to a pipeline r
     'bind: [pipeline_id, sha]',
   );
   expect(warnings(policyOf({ ...GRANT, bind: ['run_id'] }, under('github/65/74')))).toEqual([]);
-  expect(warnings(policyOf(QUORUM, under('github/65/74')))).toEqual([]);
   expect(warnings(policyOf(GRANT), { evidenceSources })).toEqual([]);
+});
+
+it.each([
+  ['its exact ID', under('jobs/7')],
+  ['a wildcard', under('**')],
+  ['`evidence.issuer`', { evidence: { issuer: ['ci'] } }],
+  ['a condition on its claims', { when: 'claims["ci"].user_id == "12"' }],
+])('refuses any quorum that binds neither run nor commit, if the rule names a CI job by %s', (_, rule) => {
+  const of = (quorum: object) => refusals(policyOf({ ...QUORUM, ...quorum }, rule), { evidenceSources });
+  expect(of({})).toContain('bind: [pipeline_id, sha]');
+  expect(of({ covers: 'manifest' })).toContain('bind: [pipeline_id, sha]');
+  expect(of({ bind: ['user_id'] })).toContain('bind: [pipeline_id, sha]');
+  for (const bind of [['pipeline_id'], ['ci:sha'], ['job_id'], 'none']) expect(of({ bind })).toBe('');
+});
+
+it('lets an active policy keep a quorum that is not bound, as a finding', () => {
+  const { loaded } = readPolicyText(policyOf(QUORUM, under('gitlab/65/74')), { isInForce: true });
+  expect(loaded.tolerated.map(({ id }) => id)).toEqual([['unbound-approval', 'settles']]);
 });
 
 it('warns if `quorum.bind` names a claim that changes when a CI job is retried', () => {
@@ -79,7 +96,7 @@ it("treats removing `quorum.bind` or an approver's `alsoActsAs` as a permissive 
 it("refuses a policy in which an approver's own CI run could use a quorum rule without presenting the CI token that identifies the approver", () => {
   const approvers = [person('anna', ANNA, { alsoActsAs: [LINK] }), ...PEOPLE.slice(1)];
   const of = (quorum: object, rule = {}) =>
-    refusals(policyOf({ ...QUORUM, ...quorum }, rule, { approvers }), { evidenceSources });
+    refusals(policyOf({ ...QUORUM, bind: 'none', ...quorum }, rule, { approvers }), { evidenceSources });
   expect(of({}, under('jobs/7'))).toContain('issuer: [ci]');
   expect(of({ bind: ['sha'] })).toContain('issuer: [ci]');
   expect(of({}, { ...under('jobs/7'), evidence: { issuer: ['ci'] } })).toBe('');

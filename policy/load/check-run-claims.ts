@@ -3,16 +3,16 @@
 import { isHardware } from '../../broker/proto/hardware-kinds.ts';
 import type { EvidenceSource } from '../names/identity-facts.ts';
 import type { Approver } from '../quorum.ts';
-import { parseSpiffeIdPattern, patternsOverlap } from '../rule/pattern.ts';
 import type { Report } from '../source/report.ts';
 import { quoteSource } from '../source/source-issue.ts';
 import { checkStatementLinks } from './check-statement-links.ts';
 import type { ApproverDirectory } from './load-quorum.ts';
 import type { LoadedRule } from './load-rule.ts';
+import { claimsToBind, RUN_CLAIMS } from './run-binding.ts';
 
-/** The claim that identifies a run, by the usual name of its issuer. */
-const RUN_CLAIMS = { github: 'run_id', gitlab: 'pipeline_id' };
 const PER_ATTEMPT = ['run_attempt', 'job_id'];
+/** Each of these tells one run or commit from another. */
+const RUN_IDENTIFYING = [...Object.values(RUN_CLAIMS), 'sha', 'job_id', 'check_run_id'];
 /** The usual claims of a CI system's token, for when the configuration is unknown. */
 const RUN_DESCRIBING: ReadonlySet<string> = new Set([
   ...Object.values(RUN_CLAIMS),
@@ -54,20 +54,19 @@ export function checkRunClaims(
         `\`${name}\` changes with each attempt, so a retried job needs a new approval`,
       );
     checkStatementLinks(rule, report);
-    const run = runClaimOf(rule, sources);
+    const toBind = claimsToBind(rule, sources);
     const linked = approvers
       .filter(({ id }) => of.some((group) => groups.get(group)?.includes(id)))
       .flatMap(({ alsoActsAs = [] }) => alsoActsAs.map(({ issuer }) => issuer));
-    if (run !== undefined || bind.some((name) => mayBeOfToken(name, sources))) {
+    if (toBind !== undefined || bind.some((name) => mayBeOfToken(name, sources))) {
       checkLinkedToken(rule, linked, report);
     }
-    if (covers === 'rule' && run !== undefined && !rule.bindsNothing && ![run, 'sha', 'job_id'].some(binds)) {
-      report.refuseIfNew(
-        ['unbound-grant', rule.id],
-        [...at, 'covers'],
-        `another CI run, of any commit, can use a standing grant of \`${rule.id}\`: set \`bind: [${run}, sha]\`, or \`bind: none\` if you mean that`,
-      );
-    }
+    if (toBind === undefined || rule.bindsNothing || RUN_IDENTIFYING.some(binds)) continue;
+    report.refuseIfNew(
+      [covers === 'rule' ? 'unbound-grant' : 'unbound-approval', rule.id],
+      at,
+      `another CI run, of any commit, can use an approval of \`${rule.id}\`: set \`bind: [${toBind.join(', ')}]\`, or \`bind: none\` if you mean that`,
+    );
   }
 }
 
@@ -118,23 +117,4 @@ function checkLinks(
       }
     }
   }
-}
-
-/** Returns the claim that identifies a run if the rule serves CI jobs. Without `sources`, relies on the usual names. */
-function runClaimOf(
-  { workloads, dynamic }: LoadedRule,
-  sources: readonly EvidenceSource[] | undefined,
-): string | undefined {
-  const patterns = [...workloads, ...(dynamic?.identity?.subjects ?? [])];
-  const isNamed = (issuer: string): boolean =>
-    patterns.some(({ segments }) => segments[1] === issuer) ||
-    dynamic?.when?.includes(`claims.${issuer}.`) === true;
-  const serves = ({ issuer, idTemplate }: EvidenceSource): boolean => {
-    if (idTemplate === undefined) return isNamed(issuer);
-    const ids = parseSpiffeIdPattern(idTemplate.replace(/\{[^}]*\}/g, '*'));
-    return patterns.some((one) => patternsOverlap(one, ids));
-  };
-  return Object.entries(RUN_CLAIMS).find(
-    ([name, claim]) => sources?.some((one) => one.claims.includes(claim) && serves(one)) ?? isNamed(name),
-  )?.[1];
 }

@@ -67,19 +67,34 @@ describe('governance', () => {
     expect(refusals(policy, { isInForce: true, administrators: [alice] })).toContain('cannot get 2');
     expect(refusals(policy)).toContain('cannot get 2');
   });
-  it('refuses a voter who states neither an identity nor that they have none', () => {
+
+  const RECOVERY = {
+    any: [
+      { approvals: 2, of: 'daily' },
+      { approvals: 1, of: 'recovery' },
+    ],
+    within: '1h',
+  };
+  it.each([
+    ['governance', { governance: GOVERNANCE }],
+    ['governance', { governance: RECOVERY }],
+    ['l', { lifecycle: [{ id: 'l', methods: ['Admin.DestroyKeyVersion'], quorum: GOVERNANCE }] }],
+    ['l', { lifecycle: [{ id: 'l', methods: ['Admin.DestroyKeyVersion'], quorum: RECOVERY }] }],
+  ])('refuses a voter of `%s` who states neither a SPIFFE ID nor that they have none', (rule, section) => {
     const withAnna = (more: object) =>
       file({
         approvers: [person('anna', ANNA, more), ...PEOPLE.slice(1)],
-        groups: GROUPS,
-        governance: GOVERNANCE,
+        groups: { ...GROUPS, daily: ['ben', 'cleo'], recovery: ['anna'] },
+        ...section,
       });
-    expect(refusals(withAnna({}))).toMatch(
-      /`anna` could approve their own proposals: add .*`spiffeId: none`/,
-    );
-    expect(refusals(withAnna({}), { isInForce: true })).toBe('');
     const id = 'spiffe://example.org/anna';
-    for (const more of [{ spiffeId: id }, { spiffeId: 'none' }, { alsoRequestsAs: [id] }])
+    for (const more of [{}, { alsoRequestsAs: [id] }]) {
+      expect(refusals(withAnna(more))).toContain(
+        `\`anna\` could approve their own requests under \`${rule}\`: add their \`spiffeId\`, or \`spiffeId: none\``,
+      );
+    }
+    expect(refusals(withAnna({}), { isInForce: true })).toBe('');
+    for (const more of [{ spiffeId: id }, { spiffeId: 'none' }])
       expect(warnings(withAnna(more), { peoplePrefix: 'spiffe://example.org/sso' })).toEqual([]);
     expect(load(withAnna({ spiffeId: 'none' })).approvers[0]?.spiffeId).toBeUndefined();
     const before = readPolicyText(withAnna({}), { isInForce: true });

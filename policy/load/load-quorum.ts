@@ -76,7 +76,10 @@ export class ApproverDirectory {
     const spiffeId = unlessNone(one.spiffeId);
     const id = spiffeId === undefined ? undefined : spiffeIdOrUndefined(spiffeId);
     if (spiffeId !== undefined && (id === undefined || id.segments.length === 0)) {
-      report.refuse([...path, 'spiffeId'], `${quoteSource(spiffeId)} is not a SPIFFE ID with a path`);
+      report.refuse(
+        [...path, 'spiffeId'],
+        `${quoteSource(spiffeId)} is not a SPIFFE ID with a path: write this person's SPIFFE ID, or \`none\` if they have none`,
+      );
     }
     const also = loadPatterns(
       one.alsoRequestsAs ?? [],
@@ -138,15 +141,15 @@ export class ApproverDirectory {
     return [...this.#membersOf(groups)].find((id) => requesters.every((pattern) => this.#isOwn(id, pattern)));
   }
 
-  /** Refuses each voter on policy changes whose own proposals the broker could not recognise. */
-  checkIdentified(groups: readonly string[], report: Report): void {
+  /** Refuses each voter whose own requests the broker could not recognise. `rule` is `governance` or a lifecycle rule. */
+  checkIdentified(rule: string, groups: readonly string[], report: Report): void {
     const voters = this.#membersOf(groups);
-    for (const [i, { id, hasNoSpiffeId }] of this.approvers.entries()) {
-      if (!voters.has(id) || hasNoSpiffeId || this.#requestsAs.get(id)?.length !== 0) continue;
+    for (const [i, { id, spiffeId, hasNoSpiffeId }] of this.approvers.entries()) {
+      if (!voters.has(id) || spiffeId !== undefined || hasNoSpiffeId) continue;
       report.refuseIfNew(
-        ['unidentified-approver', id],
+        ['unidentified-approver', rule, `approver/${id}`],
         ['approvers', i, 'id'],
-        `${quoteSource(id)} could approve their own proposals: add their \`spiffeId\`, or \`spiffeId: none\` if they have none`,
+        `${quoteSource(id)} could approve their own requests under \`${rule}\`: add their \`spiffeId\`, or \`spiffeId: none\` if they have none`,
       );
     }
   }
@@ -377,6 +380,7 @@ export function loadLifecycle(
     },
   );
   for (const [i, rule] of rules.entries()) {
+    approvers.checkIdentified(rule.id, rule.quorum.groups, report);
     const earlier = rules.slice(0, i).find((other) => overlaps(rule, other));
     if (earlier !== undefined) {
       report.refuse(

@@ -293,7 +293,7 @@ function loadGovernance(
     callers('Admin.ActivatePolicy'),
     report,
   );
-  if (report.issues.length === before) approvers.checkIdentified(groups, report);
+  if (report.issues.length === before) approvers.checkIdentified(GOVERNANCE_RULE, groups, report);
   return {
     approvals,
     groups,

@@ -9,7 +9,7 @@ import { MAX_TENANT_BYTES, splitPolicy, withTenantFile } from './parts.ts';
 
 const bytes = (text: string): Uint8Array => new TextEncoder().encode(text);
 const people = (name: string, key: string) => ({
-  approvers: [person(`${name}anna`, key)],
+  approvers: [person(`${name}anna`, key, { spiffeId: 'none' })],
   groups: { [`${name}all`]: [`${name}anna`] },
 });
 const quorum = (of: string) => ({ approvals: 1, of, within: '1h' });

@@ -24,6 +24,7 @@ const policy = {
     ['bob', { id: 'bob', keys: [key] }],
   ]),
   groupMembers: (group) => new Set(group === 'release' ? ['alice'] : []),
+  ownRoles: () => [],
   isOwnRequest: (_id, spiffeId) => spiffeId === ALICE,
 };
 const context = { policy, isFrozen: () => false, isBrokerHeldKey: () => false };

@@ -316,7 +316,7 @@ it.each(['RotateLogKey', 'RotateKey', 'ActivateKeyVersion'])(
   "rotating the audit log's signing key needs approval if the policy requires approval for %s",
   async (method) => {
     fixture.policyIs(`
-approvers: [{ id: bob, keys: [{ method: sshsig, publicKey: "ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIAEBAQEBAQEBAQEBAQEBAQEBAQEBAQEBAQEBAQEBAQEB" }] }]
+approvers: [{ id: bob, spiffeId: none, keys: [{ method: sshsig, publicKey: "ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIAEBAQEBAQEBAQEBAQEBAQEBAQEBAQEBAQEBAQEBAQEB" }] }]
 groups: { officers: [bob] }
 lifecycle: [{ id: agreed, ${guardingOnlyYaml([`Admin.${method}`])}, quorum: { approvals: 1, of: officers, within: 1h } }]`);
     await expect(rotate()).rejects.toMatchObject({ reason: 'APPROVAL_REQUIRED' });

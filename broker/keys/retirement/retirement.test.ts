@@ -18,7 +18,7 @@ const DAY = 86_400_000;
 const DESTROY = '{ after: 30d, destroy: true }';
 const APPROVAL = `
 approvers:
-  - { id: bob, keys: [{ method: sshsig, publicKey: "ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIJl3dIeudNqd0DPMRD6OIh65tjkxFNOtwGcWB2gCgPhk" }] }
+  - { id: bob, spiffeId: none, keys: [{ method: sshsig, publicKey: "ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIJl3dIeudNqd0DPMRD6OIh65tjkxFNOtwGcWB2gCgPhk" }] }
 groups: { owners: [bob] }
 lifecycle: [{ id: destroying, methods: [Admin.DestroyKeyVersion], quorum: { approvals: 1, of: owners, within: 15m } }]`;
 

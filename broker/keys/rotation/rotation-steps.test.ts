@@ -198,6 +198,7 @@ it('does not automatically activate an imported version that requires approval',
   broker.policyIs(`
 approvers:
   - id: anna
+    spiffeId: none
     keys: [{ method: jws, publicKey: '{"kty":"OKP","crv":"Ed25519","x":"11qYAYKxCrfVS_7TyWQHOg7hcvPapiMlrwIaaPcHURo"}' }]
 groups: { security: [anna] }
 lifecycle: [{ id: guarded, methods: [Admin.ActivateKeyVersion], quorum: { approvals: 1, of: security, within: 1d } }]

@@ -127,6 +127,7 @@ export class ApprovalFixture {
       groupMembers: (group) => this.groups.get(group) ?? new Set(),
       ruleDescription: () => '',
       authorityOf: (rule) => this.meanings.get(rule) ?? '',
+      ownRoles: () => [],
       isOwnRequest: (approver, spiffeId) => this.ownRequests(approver, spiffeId),
       governance: undefined,
       maxClockDoubtMs: 5000,

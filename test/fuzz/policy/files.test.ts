@@ -55,7 +55,7 @@ rules:
 approvers:
   - { id: a, keys: [{ method: jws, publicKey: '{"kty":"OKP","crv":"Ed25519","x":"11qYAYKxCrfVS_7TyWQHOg7hcvPapiMlrwIaaPcHURo"}' }], spiffeId: spiffe://example.org/a }
   - { id: b, keys: [{ method: sshsig, publicKey: "ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIAv3litxJdneUBB0SUCDCtRmMS1uHyWjI325OD2CtaVu" }], spiffeId: none }
-  - { id: c, keys: [{ method: webauthn, credentialId: AQID, publicKey: pAEBAycgBiFYIPHF-NVmlxdGlUWzqTlPlLnthCxQrwsUT72WdQWQ8JX5 }], alsoRequestsAs: ["spiffe://example.org/c/**"] }
+  - { id: c, keys: [{ method: webauthn, credentialId: AQID, publicKey: pAEBAycgBiFYIPHF-NVmlxdGlUWzqTlPlLnthCxQrwsUT72WdQWQ8JX5 }], spiffeId: none, alsoRequestsAs: ["spiffe://example.org/c/**"] }
 groups: { people: [a, b, c] }
 governance: { approvals: 2, of: people, within: 1d }
 lifecycle: [{ id: keys, ${guardingOnlyYaml(['Admin.CreateKey'])}, keys: ["q/**"], quorum: { approvals: 1, of: people, within: 1h } }]

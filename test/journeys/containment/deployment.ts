@@ -127,7 +127,7 @@ function writePolicy(site: Site): void {
         workloads: [spiffeId('github/65/*')],
         ...signs,
         keys: [GATED_KEY],
-        quorum: { approvals: 1, of: 'leads', within: '1h' },
+        quorum: { approvals: 1, of: 'leads', within: '1h', bind: 'none' },
       },
     ];
     policy.groups = { leads: ['ann'] };

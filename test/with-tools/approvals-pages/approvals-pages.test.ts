@@ -104,7 +104,7 @@ beforeAll(async () => {
   browser = await openBrowser(readFileSync(join(instance.directory, 'pki', 'broker.crt'), 'utf8'));
   carol = await browser.visit('desktop');
   const { credentialId, publicKey } = await enrol(carol.page, origin, 'carol');
-  const block = `  - { id: carol, keys: [{ method: webauthn, credentialId: ${credentialId}, publicKey: ${publicKey} }] }\n`;
+  const block = `  - { id: carol, spiffeId: none, keys: [{ method: webauthn, credentialId: ${credentialId}, publicKey: ${publicKey} }] }\n`;
   await connect();
   const before = (await admin.admin('GetStatus', {})).policyHash;
   await writeFile(join(instance.directory, 'policy.yaml'), base + policyText(bob.block, block));

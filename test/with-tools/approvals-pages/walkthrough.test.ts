@@ -70,7 +70,11 @@ test('the walkthrough leads from the first-policy tutorial to a signature that a
   const { page } = visitor;
   const { block } = await enrol(page, origin, 'me');
   await savePictures(page, 'walkthrough-enrol');
-  const additions = [`rules:\n${guide.take(SECTION)}`, guide.take(SECTION), block];
+  writeFileSync(join(instance.directory, 'as-pasted.yaml'), merged(newPolicy, block));
+  expect(await guide.run('lastmile policy check .lastmile/as-pasted.yaml')).toMatchObject({
+    printed: expect.stringContaining("write this person's SPIFFE ID, or `none`"),
+  });
+  const additions = [`rules:\n${guide.take(SECTION)}`, guide.take(SECTION), block.replace('FILL-IN', 'none')];
   writeFileSync(join(instance.directory, 'without-tutorial.yaml'), additions.reduce(merged, newPolicy));
   expect(await guide.run('lastmile policy check .lastmile/without-tutorial.yaml')).toMatchObject({ code: 0 });
   writeFileSync(join(instance.directory, 'policy.yaml'), additions.reduce(merged, read('policy.yaml')));
@@ -95,8 +99,6 @@ test('the walkthrough leads from the first-policy tutorial to a signature that a
 
 test('the CLI prints a working approval page link when a key creation or a policy change needs approval', async () => {
   const quorum = 'quorum: { approvals: 1, of: reviewers, within: 1h }';
-  const identified = read('policy.yaml').replace('  - id: "me"\n', '$&    spiffeId: none\n');
-  writeFileSync(join(instance.directory, 'policy.yaml'), identified);
   policyWith(`lifecycle: [{ id: roots, ${guardingOnlyYaml(['Admin.CreateKey'])}, keys: ["roots/*"], ${quorum} }]
 governance: { approvals: 1, of: reviewers, within: 1h }\n`);
   expect(await guide.run('lastmile policy reload')).toMatchObject({ code: 0 });

@@ -41,7 +41,7 @@ beforeAll(async () => {
         directory,
         `
   - { id: bound, keys: [${BOUND}], operations: [sign], ${rule}, bind: [run_id] } }
-  - { id: unbound, keys: [${UNBOUND}], operations: [sign], ${rule} } }
+  - { id: unbound, keys: [${UNBOUND}], operations: [sign], ${rule}, bind: none } }
 groups: { release: [alice] }
 approvers:\n${alice.block.replace(/(\n +)?keys:/, (keys, indent = '') => `${indent}${LINK}${indent ? '' : ', '}${keys}`)}`,
       );

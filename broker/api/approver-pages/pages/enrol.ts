@@ -88,6 +88,8 @@ async function enrol(): Promise<void> {
     'approvers:',
     // Quoted, because YAML would parse some ids as numbers.
     `  - id: "${approver}"`,
+    // The policy is invalid until the administrator, who vouches for this person, has replaced the placeholder.
+    "    spiffeId: FILL-IN # Administrator: write this person's SPIFFE ID, or none",
     '    keys:',
     '      - method: webauthn',
     `        credentialId: "${toBase64Url(credentialId)}"`,

@@ -11,6 +11,7 @@ const POLICY = `
 version: 1
 approvers:
   - id: anna
+    spiffeId: none
     keys: [{ method: jws, publicKey: '{"kty":"OKP","crv":"Ed25519","x":"11qYAYKxCrfVS_7TyWQHOg7hcvPapiMlrwIaaPcHURo"}' }]
 groups: { security: [anna] }
 lifecycle:

@@ -28,7 +28,7 @@ import { DestructionRows } from '../../../state/tables/destruction-rows.ts';
 
 const WITH_PEOPLE = `
 approvers:
-  - { id: bob, keys: [{ method: sshsig, publicKey: "ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIJl3dIeudNqd0DPMRD6OIh65tjkxFNOtwGcWB2gCgPhk" }] }
+  - { id: bob, spiffeId: none, keys: [{ method: sshsig, publicKey: "ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIJl3dIeudNqd0DPMRD6OIh65tjkxFNOtwGcWB2gCgPhk" }] }
 groups: { owners: [bob] }
 lifecycle:
   - { id: destroying, methods: [Admin.DestroyKeyVersion], quorum: { approvals: 1, of: owners, within: 15m } }

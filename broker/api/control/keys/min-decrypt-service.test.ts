@@ -112,7 +112,7 @@ it("refuses to raise a key's minimum decryption version to a version that does n
 it('lowers the oldest key version allowed to decrypt only through LowerMinDecryptVersion with the required approval', async () => {
   policy += `
 approvers:
-  - { id: bob, keys: [{ method: sshsig, publicKey: "ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIJl3dIeudNqd0DPMRD6OIh65tjkxFNOtwGcWB2gCgPhk" }] }
+  - { id: bob, spiffeId: none, keys: [{ method: sshsig, publicKey: "ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIJl3dIeudNqd0DPMRD6OIh65tjkxFNOtwGcWB2gCgPhk" }] }
 groups: { owners: [bob] }
 lifecycle:
   - { id: old-data, methods: [Admin.LowerMinDecryptVersion], quorum: { approvals: 1, of: owners, within: 15m } }

@@ -74,6 +74,7 @@ function requireApproval(method: string): void {
   fixture.policy = policyOf(`${OPERATORS_POLICY}
 approvers:
   - id: anna
+    spiffeId: none
     keys: [{ method: jws, publicKey: '{"kty":"OKP","crv":"Ed25519","x":"11qYAYKxCrfVS_7TyWQHOg7hcvPapiMlrwIaaPcHURo"}' }]
 groups: { security: [anna] }
 lifecycle: [{ id: all, ${guardingOnlyYaml([method])}, quorum: { approvals: 1, of: security, within: 1d } }]

@@ -348,6 +348,7 @@ describe('a bulk rotation plan', () => {
       broker.policyIs(`
 approvers:
   - id: anna
+    spiffeId: none
     keys: [{ method: jws, publicKey: '{"kty":"OKP","crv":"Ed25519","x":"11qYAYKxCrfVS_7TyWQHOg7hcvPapiMlrwIaaPcHURo"}' }]
 groups: { security: [anna] }
 lifecycle: [{ id: guarded, ${guardingOnlyYaml([`Admin.${method}`])}, keys: [app/b, app/c, more], quorum: { approvals: 1, of: security, within: 1d } }]

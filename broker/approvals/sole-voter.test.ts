@@ -1,0 +1,37 @@
+import { expect, it } from 'vitest';
+import { compilePolicy } from '../../policy/decide/compile.ts';
+import { ANNA, BEN, file, person } from '../../test/fakes/approvals/quorum-policy.ts';
+import { checkSoleVoter } from './sole-voter.ts';
+
+const ROOT = 'spiffe://example.org/root';
+const BENS = 'spiffe://example.org/ben';
+const METHOD = 'Admin.DestroyKeyVersion';
+
+function vote({ anna = {}, approvals = 1, requester = ROOT, rule = 'l' }): string | undefined {
+  const quorum = { approvals, of: 'g', within: '1h' };
+  const text = file({
+    approvers: [person('anna', ANNA, anna), person('ben', BEN, { spiffeId: BENS })],
+    groups: { g: ['anna', 'ben'] },
+    lifecycle: [{ id: 'l', methods: [METHOD], quorum }],
+    governance: quorum,
+  });
+  const policy = compilePolicy(text, { hash: 'h', isInForce: true, administrators: [ROOT, BENS] });
+  const required = policy.lifecycleQuorum(METHOD, 'k');
+  if (required === undefined) throw new Error('no quorum');
+  return checkSoleVoter('anna', required.quorum, { requester, rule }, policy);
+}
+
+it("refuses the only vote on an operator's request if the active policy states no identity of the voter", () => {
+  expect(vote({})).toContain('may be the requester');
+});
+
+it.each([
+  ['states a SPIFFE ID', { anna: { spiffeId: 'spiffe://example.org/anna' } }],
+  ['states that they have none', { anna: { spiffeId: 'none' } }],
+  ['needs a second person', { approvals: 2 }],
+  ['votes on the request of another approver', { requester: BENS }],
+  ["votes on the broker's own request", { requester: 'spiffe://example.org/lastmile/retirement' }],
+  ['votes under `governance`, without which the policy cannot be corrected', { rule: 'governance' }],
+])('accepts a voter who %s', (_, facts) => {
+  expect(vote(facts)).toBeUndefined();
+});
