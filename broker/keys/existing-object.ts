@@ -184,17 +184,22 @@ export function refuseOwned(
 
 /** Converts PEM to SubjectPublicKeyInfo DER. The self-test later checks that it matches the wrapped key. */
 export function publicKeyOf(pem: string): Uint8Array {
-  const { key, spki } = parsePublicKey(pem);
+  const key = parsePublicKey(pem);
   checkKeyType(key);
-  return spki;
+  return new Uint8Array(canonical(key).export({ type: 'spki', format: 'der' }));
 }
 
-function parsePublicKey(pem: string): { key: KeyObject; spki: Uint8Array } {
+/** `refuseOwned` compares bytes, and an EC key can also be written with a compressed point or explicit parameters. */
+function canonical(key: KeyObject): KeyObject {
+  if (key.asymmetricKeyType !== 'ec') return key;
+  return createPublicKey({ key: key.export({ format: 'jwk' }), format: 'jwk' });
+}
+
+function parsePublicKey(pem: string): KeyObject {
   try {
     // `createPublicKey` also accepts private keys, which must never appear in a request.
     if (!/^-----BEGIN (?:RSA )?PUBLIC KEY-----/.test(pem.trimStart())) throw new Error('not a public key');
-    const key = createPublicKey(pem);
-    return { key, spki: new Uint8Array(key.export({ type: 'spki', format: 'der' })) };
+    return createPublicKey(pem);
   } catch (cause) {
     throw new Failure('REQUEST_INVALID', 'public_key_pem is not a PEM public key', { cause });
   }

@@ -1,9 +1,10 @@
-import { createHash, createPublicKey, generateKeyPairSync, type KeyObject } from 'node:crypto';
+import { createHash, createPublicKey, ECDH, generateKeyPairSync, type KeyObject } from 'node:crypto';
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
 import type { NewObject, ObjectAttributes } from '../../hsm-adapters/adapter.ts';
 import { callerOf, callFor, failureOf, KeyUseFixture } from '../../test/fakes/key-use/key-use-fixture.ts';
 import { makeMaterial } from '../../test/fakes/tokens/fake-token-crypto.ts';
 import type { Content } from '../keyuse/request-validation.ts';
+import { publicKeyOf } from './existing-object.ts';
 import type { ImportKeyOptions } from './new-key-request.ts';
 
 let fixture: KeyUseFixture;
@@ -58,6 +59,40 @@ describe('importing a key from an HSM token', () => {
       reason: 'REQUEST_INVALID',
       message: 'that object already belongs to app/mine#1',
     });
+  });
+
+  it.each(['HS256', 'A256GCM'])(
+    'refuses a restored copy of a secret key on another token: %s',
+    async (algorithm) => {
+      const [{ ckaId }] = (await fixture.create('app/mine', algorithm, { tokens: ['one'] })).objects;
+      const other = fixture.tokens[1];
+      other.restore(fixture.token);
+      other.alter(ckaId, { modifiable: true });
+      const copy = bound({ algorithms: [algorithm], token: other.name, source: { ckaId } });
+      expect(await failureOf(fixture.administration.importKey(copy))).toMatchObject({
+        reason: 'REQUEST_INVALID',
+        message: expect.stringContaining('that object is a copy of app/mine#1'),
+      });
+
+      other.fault = () => ({ reason: 'TOKEN_UNREACHABLE', performed: 'no' });
+      expect((await failureOf(fixture.administration.importKey(copy))).reason).toBe('TOKEN_UNREACHABLE');
+      other.fault = () => undefined;
+
+      // Devices with short IDs give unrelated keys the same one.
+      other.replaceKey(ckaId);
+      expect((await fixture.administration.importKey(copy)).id).toBe('app/bound#1');
+    },
+  );
+
+  it('reads a compressed public key as the catalog stores it, so that its owner is found', () => {
+    const spki = generateKeyPairSync('ec', { namedCurve: 'P-256' }).publicKey.export({
+      type: 'spki',
+      format: 'der',
+    });
+    const point = ECDH.convertKey(spki.subarray(-65), 'prime256v1', undefined, 'hex', 'compressed');
+    const der = Buffer.from(`3039301306072a8648ce3d020106082a8648ce3d030107032200${point}`, 'hex');
+    const pem = `-----BEGIN PUBLIC KEY-----\n${der.toString('base64')}\n-----END PUBLIC KEY-----\n`;
+    expect(Buffer.from(publicKeyOf(pem))).toEqual(spki);
   });
 
   it('imports a next version in pre-activation, leaving the current one active', async () => {

@@ -51,6 +51,7 @@ import {
 import { requireCreatingRole, withNewObject } from './new-object.ts';
 import { isLost, type OtherBrokers } from './replicas.ts';
 import { createReplicas, type ObjectOnToken, removeObjects } from './replication.ts';
+import { refuseSecretCopy } from './secret-copies.ts';
 import type { TokenKeys } from './token-keys.ts';
 import {
   ableTokens,
@@ -600,6 +601,7 @@ export class KeyAdministration {
   }
 
   async #claimExisting(objects: readonly ObjectOnToken[]): Promise<void> {
+    for (const found of objects) await refuseSecretCopy(this.#catalog, found, this.#encryptions);
     for (const { token, attributes } of objects) {
       const serial = token.info?.serial;
       if (serial === undefined) throw new Error(`token ${token.name} has no serial`);
