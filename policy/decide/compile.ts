@@ -20,7 +20,7 @@ import { termsByKey } from '../load/load-keys.ts';
 import type { LoadedRole } from '../load/load-roles.ts';
 import { MIN_FRESHNESS_MS } from '../load/load-schedule.ts';
 import { isKeyName, isReservedKeyName } from '../names/key-name.ts';
-import { OPERATION_ALGORITHMS, OPERATIONS, type Operation } from '../operations.ts';
+import { OPERATION_ALGORITHMS, OPERATIONS, type Operation, PURPOSE_OF } from '../operations.ts';
 import { matchesPattern, type Pattern, parseSpiffeIdPattern, spiffeIdSegments } from '../rule/pattern.ts';
 import { PatternIndex } from '../rule/pattern-index.ts';
 import { pinnedClaims } from '../rule/pinned-claims.ts';
@@ -390,8 +390,19 @@ class CompiledPolicy implements PolicySet {
   }
 
   hasSignRule(key: string): boolean {
+    return this.#allowRulesOf(key).some(({ operations }) => operations.includes('sign'));
+  }
+
+  mayBeIssuer(key: string): boolean {
+    const rules = this.#allowRulesOf(key);
+    if (rules.some(({ operations }) => operations.includes('sign-certificate'))) return true;
+    const withQuorum = rules.filter(({ dynamic }) => dynamic?.quorum !== undefined);
+    return withQuorum.flatMap(({ operations }) => operations).every((one) => PURPOSE_OF[one] !== 'sign');
+  }
+
+  #allowRulesOf(key: string) {
     const rules = [...this.#byKey.find(key.split('/'))].map((index) => this.#table.rule(index));
-    return rules.some(({ effect, operations }) => effect === 'allow' && operations.includes('sign'));
+    return rules.filter(({ effect }) => effect === 'allow');
   }
 
   jwtNotBefore(spiffeId: string, key: string, subject?: string): JwtNotBefore {

@@ -1,10 +1,16 @@
 // @module-tag heavy
 
-import { X509Certificate } from 'node:crypto';
+import { generateKeyPairSync, X509Certificate } from 'node:crypto';
 import { afterAll, afterEach, beforeEach, expect, it, vi } from 'vitest';
 import { ROOT, spkiOf } from '../../../test/fakes/certificates/certificate-fixture.ts';
-import { ParentCa } from '../../../test/fakes/certificates/parent-ca.ts';
-import { failureOf, isSettled, KeyUseFixture } from '../../../test/fakes/key-use/key-use-fixture.ts';
+import { ParentCa, webProfile } from '../../../test/fakes/certificates/parent-ca.ts';
+import {
+  API,
+  failureOf,
+  isSettled,
+  KeyUseFixture,
+  policyOf,
+} from '../../../test/fakes/key-use/key-use-fixture.ts';
 import { expectAlarm } from '../../../test/fakes/monitoring/alarms.ts';
 import { AuditError } from '../../audit/entry/entry.ts';
 import { distinctPublicKeys } from '../../keys/public-keys.ts';
@@ -87,6 +93,39 @@ it("refuses, with a reason, to create a CA's CSR for a missing or compromised ke
   expect((await failureOf(ask(1, 'lastmile/log'))).message).toContain('cannot be used as an issuer key');
   expect(signatures()).toBe(0);
   expect((await ask(1)).version).toBe(1);
+});
+
+it("a profile alone gets no CSR or CRL from a key whose signatures need a quorum's votes", async () => {
+  const version = await prepare();
+  const publicKey = JSON.stringify(generateKeyPairSync('ed25519').publicKey.export({ format: 'jwk' }));
+  const use = (operation: string, terms: object) => {
+    const rule = { id: 'release', workloads: [API], keys: ['app/*'], operations: [operation], ...terms };
+    const approvers = [{ id: 'sam', spiffeId: 'none', keys: [{ method: 'jws', publicKey }] }];
+    const certificateProfiles = [webProfile(issuer, 'http://pki.example')];
+    const groups = { security: ['sam'] };
+    fixture.policy = policyOf(
+      JSON.stringify({ version: 1, rules: [rule], approvers, groups, certificateProfiles }),
+    );
+  };
+  const crlRefusal = () =>
+    fixture.keyUse.ownSigning.rejectionReason({
+      operation: 'sign-crl',
+      version: fixture.catalog.find(KEY, 1),
+    });
+  const quorum = { approvals: 1, of: 'security', within: '1h' };
+
+  use('sign', { quorum });
+  expect((await failureOf(ask(version.version))).message).toContain('no rule allows sign-certificate');
+  expect(crlRefusal()?.message).toContain('no rule allows sign-certificate');
+  expect(signatures()).toBe(0);
+
+  // `rotation.needs: certificate` allows this one.
+  const names = { like: new Uint8Array(), subject: ['CN=Releases'], dnsNames: [] };
+  await issuerCsrs(fixture.keyUse.ownSigning, [], fixture.catalog.versions(KEY), 0, names, true);
+
+  use('sign-certificate', { quorum, certificate: { profiles: ['web'] } });
+  expect((await ask()).version).toBe(version.version);
+  expect(crlRefusal()).toBeUndefined();
 });
 
 it('signs nothing with a pool key', async () => {

@@ -101,6 +101,7 @@ export async function issuerCsrs(
         publicKey,
         message,
         detail,
+        isForLeaf: template === requested,
       });
       requests.push({ ...detail, der: signed(message, jose, signature) });
     }

@@ -55,6 +55,8 @@ interface OwnRequest extends IssuerRequest {
   /** The DER SubjectPublicKeyInfo of the signing key, since a version can have a different key on each token. */
   readonly publicKey: Uint8Array;
   readonly message: Uint8Array;
+  /** True for a CSR that `rotation.needs: certificate` allows. Otherwise a certificate profile is the only authority. */
+  readonly isForLeaf?: boolean;
 }
 
 interface RenewalRequest extends IssuerRequest {
@@ -96,8 +98,9 @@ export class IssuerSigning {
     this.#check = check;
   }
 
-  rejectionReason({ operation, version }: Pick<OwnRequest, 'operation' | 'version'>): Failure | undefined {
-    const { catalog, freezes } = this.#parts;
+  rejectionReason(request: Pick<OwnRequest, 'operation' | 'version' | 'isForLeaf'>): Failure | undefined {
+    const { operation, version, isForLeaf } = request;
+    const { catalog, freezes, policy } = this.#parts;
     const { name, id } = version;
     const failure = checkAuditLog(this.#parts) ?? checkReplicaAge(this.#parts);
     if (failure !== undefined) return failure;
@@ -105,6 +108,13 @@ export class IssuerSigning {
       return conflict(`${name} cannot be used as an issuer key`);
     }
     if (isPoolKeyName(name)) return conflict(`${name} is a pool key, with which only its claimant signs`);
+    // Anyone can put a public key into a certificate, and a new profile needs no votes.
+    if (!isForLeaf && !policy().mayBeIssuer(name)) {
+      return conflict(
+        `${name} signs only with approval, and no rule allows sign-certificate with it, so it is no issuer key: add such a rule, or remove the certificate profile`,
+        'setting-conflict',
+      );
+    }
     const state = catalog.find(name, version.version)?.state ?? 'destroyed';
     // A suspended version keeps signing CRLs while another is active. Suspending the last one stops the issuer.
     const isStopped = state === 'suspended' && catalog.find(name, 0) === undefined;
