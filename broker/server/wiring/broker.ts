@@ -306,6 +306,14 @@ async function openServices(storage: Storage) {
     if (approvals === undefined) throw new Failure('BUSY', 'approvals cannot be looked up yet');
     return approvals;
   };
+  const emergencyUses = opened.use(
+    new EmergencyUses({
+      origin: audit.origin,
+      directory: statePath(config.state, 'emergencyOutbox'),
+      hasDestinationsAtStart: config.courier !== undefined,
+      log,
+    }),
+  );
   const { policy, clusterPolicy } = await openPolicy({
     ...base,
     config,
@@ -313,6 +321,7 @@ async function openServices(storage: Storage) {
     compiled: prepared?.policy,
     platform: storage.platform,
     approvals: () => approvals,
+    emergencyUses,
   });
   opened.use(clusterPolicy);
   const hsm = await openTokens(storage, policy);
@@ -327,14 +336,7 @@ async function openServices(storage: Storage) {
   opened.defer(() => refusedHandshakes.close());
   const early = await openFeatures('beforeApprovals', opened, { ...storage, users });
   const { pagesAndEgress } = early;
-  const emergencyUses = opened.use(
-    new EmergencyUses({
-      origin: audit.origin,
-      directory: statePath(config.state, 'emergencyOutbox'),
-      egress: pagesAndEgress.egressReloader,
-      log,
-    }),
-  );
+  emergencyUses.connect(pagesAndEgress.egressReloader);
   const enforcement = await openEnforcement({
     audit,
     store,

@@ -1,4 +1,4 @@
-/** Announces the uses of emergency rules without a quorum. `approvals/` announces those with one. */
+/** Announces overrides of a quorum, and uses of emergency rules without one. `approvals/` announces the others. */
 
 import { mkdir, readdir, readFile, rm } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
@@ -17,9 +17,14 @@ interface EmergencyUsesOptions {
   readonly origin: string;
   /** Holds each notification until the egress process has it. It is created on first use. */
   readonly directory: string;
-  /** `notices` is undefined while no destination is configured. */
-  readonly egress: { readonly notices: Pick<EgressProcess, 'enqueueNotification'> | undefined };
+  /** Applies until `connect`, because the policy is opened before the egress process. */
+  readonly hasDestinationsAtStart: boolean;
   readonly log: Log;
+}
+
+interface Egress {
+  /** Undefined while no destination is configured. */
+  readonly notices: Pick<EgressProcess, 'enqueueNotification'> | undefined;
 }
 
 const RETRY_MS = 10_000;
@@ -31,22 +36,52 @@ export class EmergencyUses implements Disposable {
   count = 0;
   readonly #options: EmergencyUsesOptions;
   readonly #timer: NodeJS.Timeout;
+  #egress: Egress | undefined;
   #mayHaveUnsent = true;
   #isSending = false;
 
   constructor(options: EmergencyUsesOptions) {
     this.#options = options;
     this.#timer = setInterval(() => void this.#sendAll(), RETRY_MS).unref();
+  }
+
+  connect(egress: Egress): void {
+    this.#egress = egress;
     void this.#sendAll();
   }
 
   /** Resolves once the notification would survive a crash: release no result before. Never rejects. */
   async announce(leafIndex: number, entry: EntryDraft): Promise<void> {
-    const { origin, directory, egress, log } = this.#options;
+    const { origin, log } = this.#options;
     this.count++;
     log('warn', 'emergency access was used', { rule: entry.rule ?? '', requester: entry.subject, leafIndex });
-    if (egress.notices === undefined) return;
-    const notification = emergencyNotification(origin, leafIndex, entry);
+    await this.#queue(emergencyNotification(origin, leafIndex, entry));
+  }
+
+  /** Like `announce`, for the entry of an activation that root made without the votes. */
+  async announceOverride(leafIndex: number, entry: EntryDraft): Promise<void> {
+    const { origin, log } = this.#options;
+    const { weakened, by, why } = entry.detail ?? {};
+    const rule = Array.isArray(weakened) ? weakened.join(' ') : '';
+    log('warn', 'a policy change weakened a quorum without its votes', { rule, leafIndex });
+    const requester = typeof by === 'string' ? by : 'policy file';
+    await this.#queue({
+      ...emergencyEvent(origin, leafIndex, {
+        requester,
+        operation: 'policy.activate',
+        key: '',
+        rule,
+        override: true,
+      }),
+      chat: { reason: typeof why === 'string' ? why : undefined },
+    });
+  }
+
+  async #queue(notification: Notification): Promise<void> {
+    const { directory, hasDestinationsAtStart } = this.#options;
+    const egress = this.#egress;
+    const hasDestinations = egress === undefined ? hasDestinationsAtStart : egress.notices !== undefined;
+    if (!hasDestinations) return;
     try {
       await mkdir(directory, { recursive: true, mode: 0o700 });
       await syncDirectory(dirname(directory));
@@ -54,7 +89,7 @@ export class EmergencyUses implements Disposable {
     } catch (error) {
       // The use is audited, and a full disk must not stop the response to an emergency.
       this.#warn(error);
-      egress.notices?.enqueueNotification(notification).catch((cause: unknown) => this.#warn(cause));
+      egress?.notices?.enqueueNotification(notification).catch((cause: unknown) => this.#warn(cause));
       return;
     }
     this.#mayHaveUnsent = true;
@@ -62,8 +97,8 @@ export class EmergencyUses implements Disposable {
   }
 
   async #sendAll(): Promise<void> {
-    const { directory, egress } = this.#options;
-    if (this.#isSending || egress.notices === undefined) return;
+    const { directory } = this.#options;
+    if (this.#isSending || this.#egress?.notices === undefined) return;
     this.#isSending = true;
     try {
       while (this.#mayHaveUnsent) {
@@ -88,7 +123,7 @@ export class EmergencyUses implements Disposable {
       this.#warn(`${file}: ${error}`);
       return;
     }
-    await this.#options.egress.notices?.enqueueNotification(notification);
+    await this.#egress?.notices?.enqueueNotification(notification);
     await rm(file, { force: true });
   }
 
@@ -113,23 +148,25 @@ async function outboxFiles(directory: string): Promise<string[]> {
 function emergencyNotification(origin: string, leafIndex: number, entry: EntryDraft): Notification {
   const { subject: requester, operation, key = '', version, rule = '' } = entry;
   const onBehalfOf = entry.attested?.onBehalfOf?.subject;
+  const facts = {
+    requester,
+    ...(onBehalfOf !== undefined && { onBehalfOf }),
+    operation,
+    key,
+    ...(version !== undefined && { keyVersion: version }),
+    rule,
+  };
+  const chat = { ticket: entry.callerContext?.ticket, reason: entry.callerContext?.reason };
+  return { ...emergencyEvent(origin, leafIndex, facts), chat };
+}
+
+function emergencyEvent(origin: string, leafIndex: number, facts: Notification['data']): Notification {
   const timestamp = new Date().toISOString();
   return {
     // A reverted disk can repeat a leaf index.
     id: sha256Text(Buffer.from(`${leafIndex}@${origin} ${timestamp}`)),
     type: 'emergency.used',
     timestamp,
-    data: {
-      origin,
-      requester,
-      ...(onBehalfOf !== undefined && { onBehalfOf }),
-      operation,
-      key,
-      ...(version !== undefined && { keyVersion: version }),
-      rule,
-      emergency: true,
-      leafIndex,
-    },
-    chat: { ticket: entry.callerContext?.ticket, reason: entry.callerContext?.reason },
+    data: { origin, ...facts, emergency: true, leafIndex },
   };
 }

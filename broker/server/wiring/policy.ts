@@ -21,8 +21,10 @@ import { PolicyHistory } from '../policy/history.ts';
 import { type CompiledPolicy, PolicyHolder, type SharedStart } from '../policy/policy-holder.ts';
 import { RecoveryHold } from '../policy/recovery-hold.ts';
 import type { TlsReloader } from '../reload/tls-reloader.ts';
+import type { EmergencyUses } from './emergency-uses.ts';
 import { evidenceSources } from './evidence-sources.ts';
 import { loadClusterCode } from './optional-features.ts';
+import { announcingOverrides } from './overrides.ts';
 import type { Platform } from './platform.ts';
 
 interface PolicyParts {
@@ -35,6 +37,7 @@ interface PolicyParts {
   readonly compiled: CompiledPolicy | undefined;
   /** Returns undefined until the approval service has started. */
   readonly approvals: () => ApprovalService | undefined;
+  readonly emergencyUses: Pick<EmergencyUses, 'announceOverride'>;
   readonly platform: Platform;
   readonly log: Log;
 }
@@ -84,7 +87,9 @@ async function openHolder(
     hold: await RecoveryHold.open(statePath(config.state, 'policies')),
     administrators: config.administrators,
     trustDomain: config.trustDomain,
-    audit,
+    audit: announcingOverrides(audit, (leafIndex, entry) =>
+      parts.emergencyUses.announceOverride(leafIndex, entry),
+    ),
     store: asPort(new PolicyRows(store)),
     counts: new CountKeeper(store, audit),
     evidenceSources: evidenceSources(config),

@@ -20,6 +20,7 @@ const HEADLINES: Readonly<Record<NotificationType, string>> = {
   'anomaly.alert': 'An anomaly raised an alert',
 };
 const WAIT_HEADLINE = 'A request has its votes, and can still be rejected';
+const OVERRIDE_HEADLINE = 'Root on a broker’s host weakened a quorum without its votes';
 /** Any other field is labelled with its own name. */
 const LABELS: Readonly<Record<string, string>> = {
   notAfter: 'Expires',
@@ -62,9 +63,13 @@ export function chatMessage(
     .filter(([, value]) => value !== undefined && value !== '' && value !== false)
     .map(([name, value]) => `${labelOf(name)}: ${value === true ? 'yes' : value}`)
     .map((line) => cut(line.replace(/[\s\p{C}]+/gu, ' '), MAX_LINE_LENGTH));
-  const isWaiting = type === 'approval.reminder' && data['waitsUntil'] !== undefined;
-  const headline = isWaiting ? WAIT_HEADLINE : HEADLINES[type];
-  return (format === 'slack' ? slackMessage : teamsMessage)(headline, lines, url?.toString());
+  return (format === 'slack' ? slackMessage : teamsMessage)(headlineOf(type, data), lines, url?.toString());
+}
+
+function headlineOf(type: NotificationType, data: Notification['data']): string {
+  if (type === 'approval.reminder' && data['waitsUntil'] !== undefined) return WAIT_HEADLINE;
+  if (data['override'] === true) return OVERRIDE_HEADLINE;
+  return HEADLINES[type];
 }
 
 function freeText(
