@@ -3,6 +3,7 @@ import { join } from 'node:path';
 import type { LastmileClient } from '../broker/client/client.ts';
 import { Failure } from '../broker/common/errors/failure.ts';
 import { ApprovalFixture, approvalRequirement } from '../test/fakes/approvals/approval-fixture.ts';
+import { fetchedProof } from '../test/fakes/approvals/fetched-proof.ts';
 import { operator, PAYMENTS, workload } from '../test/fakes/instance/instance-clients.ts';
 import { approver, KEY, startTreasury, type Treasury } from '../test/integration/approvals/treasury.ts';
 import { median } from './statistics.ts';
@@ -85,10 +86,11 @@ async function approve(treasury: Treasury, id: string): Promise<number> {
   await using bob = await approver(treasury.instance, 'bob');
   const document = (await alice.approvals('Get', { id })).approval!.act;
   const { signature } = treasury.ssh.sign(document) as { signature: string };
-  await alice.approvals('Approve', { id, sshsig: signature });
+  const contentProof = await fetchedProof(alice, id);
+  await alice.approvals('Approve', { id, contentProof, sshsig: signature });
   const jws = await treasury.signJws(document);
   const at = performance.now();
-  await bob.approvals('Approve', { id, jws });
+  await bob.approvals('Approve', { id, contentProof, jws });
   return at;
 }
 

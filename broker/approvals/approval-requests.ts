@@ -27,6 +27,7 @@ import {
 } from './refusals.ts';
 import { approvalDocument, approvalId, approvalTimestamp } from './request/approval-request.ts';
 import type { ApprovalRequirement } from './request/approval-requirement.ts';
+import { inlineContent } from './request/inline-content.ts';
 import { openingFactsOf } from './request/opening-facts.ts';
 import { type ApprovalTerms, buildApprovalRequest, listingOf, requestKeyOf } from './request/terms.ts';
 import { type ClaimSet, checkOwnRun } from './request/verified-claims.ts';
@@ -74,10 +75,27 @@ export class ApprovalRequests {
   }
 
   /**
+   * A stored request may hold the text in its document, and so have another key. It is preferred unless a request by
+   * digest is approved, because a member that opens such requests can use no other.
+   */
+  #requestKey(terms: ApprovalTerms, { claimSets, attachment }: ApprovalRequirement): string {
+    const { approvals, votes, validity } = this.#options;
+    const key = this.#keyForRun(terms, claimSets);
+    const content =
+      terms.content.kind === 'attached' ? inlineContent(terms.operation, attachment) : undefined;
+    if (content === undefined) return key;
+    const inlineKey = this.#keyForRun({ ...terms, content }, claimSets);
+    const inline = approvals.findByRequest(inlineKey);
+    if (inline === undefined || validity.due(inline) !== undefined) return key;
+    const byDigest = approvals.findByRequest(key);
+    return byDigest !== undefined && votes.isMet(byDigest, byDigest.quorum, claimSets) ? key : inlineKey;
+  }
+
+  /**
    * Runs can share an approval. A run that the shared one cannot serve gets one for runs with the same actors, and
    * failing that its own.
    */
-  #requestKey(terms: ApprovalTerms, { claimSets }: ApprovalRequirement): string {
+  #keyForRun(terms: ApprovalTerms, claimSets: ApprovalRequirement['claimSets']): string {
     const { approvals, actors, policy } = this.#options;
     const sharedKey = requestKeyOf(terms);
     if (!claimSets?.length) return sharedKey;

@@ -4,19 +4,14 @@ import { contentForApprovers, factsForApprovers } from './content-for-approvers.
 const bytes = (text: string): Uint8Array => Buffer.from(text);
 
 describe('content shown to approvers', () => {
-  it('shows a text message verbatim', () => {
-    expect(contentForApprovers({ kind: 'message', bytes: bytes('pay 10 €\n') })).toMatchObject({
-      content: { kind: 'message', text: 'pay 10 €\n', bytes: 11 },
-    });
-  });
-
   it.each([
+    ['plain text', bytes('pay 10 €\n')],
     ['invalid UTF-8', Buffer.from([0xff, 0x00])],
     ['a control character', bytes('pay\u0007')],
     ['a right-to-left override', bytes('pay \u202e01 ')],
     ['a zero-width character', bytes('pay\u200b')],
     ['more than 16 KiB', bytes('x'.repeat(16 * 1024))],
-  ])('attaches the message instead of showing it inline if it has %s', (_what, content) => {
+  ])('attaches a message that has %s', (_what, content) => {
     expect(contentForApprovers({ kind: 'message', bytes: content })).toMatchObject({
       content: { kind: 'attached', bytes: content.length },
       attachment: content,
@@ -31,9 +26,9 @@ describe('content shown to approvers', () => {
     const facts = { dns: ['a.example'], lifetime: 60n, notBefore: new Date(0), notAfter: new Date(60_000) };
     const later = { ...facts, notBefore: new Date(5_000), notAfter: new Date(65_000) };
     expect(factsForApprovers('x509', later)).toEqual(factsForApprovers('x509', facts));
-    expect(factsForApprovers('x509', facts).content).toMatchObject({
-      kind: 'shown',
-      text: '{"dns":["a.example"],"lifetime":60}',
+    expect(factsForApprovers('x509', facts)).toMatchObject({
+      content: { kind: 'attached' },
+      attachment: bytes('{"dns":["a.example"],"lifetime":60}'),
     });
     expect(factsForApprovers('x509', { ...facts, lifetime: 61n })).not.toEqual(
       factsForApprovers('x509', facts),

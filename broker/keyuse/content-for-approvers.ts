@@ -1,6 +1,8 @@
-/** Prepares a request's content for approvers, who must see all of it in a form that cannot mislead them. */
+/**
+ * Prepares a request's content for approvers. It is always attached: the document that they sign goes into the audit
+ * log, and so holds only the content's digest.
+ */
 
-import type { ApprovalContent } from '../approvals/request/approval-request.ts';
 import type { ApprovalRequirement } from '../approvals/request/approval-requirement.ts';
 import { factsWithoutTimestamps } from '../approvals/request/facts-for-approvers.ts';
 import { canonicalize } from '../audit/entry/canonical.ts';
@@ -11,10 +13,7 @@ export type ContentForApprovers = Pick<ApprovalRequirement, 'content' | 'digest'
 
 export const NO_CONTENT: ContentForApprovers = { content: { kind: 'not-shown', sha256: '', bytes: 0 } };
 
-/** The size limit as JSON. Larger content is attached to the approval request instead of embedded. */
-const MAX_SHOWN_BYTES = 16 * 1024;
-
-/** Shows a small, readable message as text, and attaches any other. A digest is shown in hex. */
+/** A digest is shown in hex. */
 export function contentForApprovers({ kind, bytes }: Content): ContentForApprovers {
   const sha256 = sha256Text(bytes);
   if (kind === 'digest')
@@ -22,22 +21,13 @@ export function contentForApprovers({ kind, bytes }: Content): ContentForApprove
       content: { kind: 'not-shown', sha256, bytes: bytes.length },
       digest: Buffer.from(bytes).toString('hex'),
     };
-  const text = asDisplayableText(bytes);
-  const content: ApprovalContent | undefined =
-    text === undefined ? undefined : { kind: 'message', text, sha256, bytes: bytes.length };
-  if (content !== undefined && Buffer.byteLength(JSON.stringify(content)) <= MAX_SHOWN_BYTES)
-    return { content };
   return { content: { kind: 'attached', sha256, bytes: bytes.length }, attachment: bytes };
 }
 
-/** Shows the content of a typed request without its timestamps. The lifetime is included but the start time is not. */
+/** Describes a typed request without its timestamps. The lifetime is included but the start time is not. */
 export function factsForApprovers(type: string, content: object): ContentForApprovers {
-  const text = canonicalize(factsWithoutTimestamps(type, content));
-  const sha256 = sha256Text(Buffer.from(text));
-  const shown: ApprovalContent = { kind: 'shown', type, text, sha256 };
-  if (Buffer.byteLength(JSON.stringify(shown)) <= MAX_SHOWN_BYTES) return { content: shown };
-  const attachment = Buffer.from(text);
-  return { content: { kind: 'attached', sha256, bytes: attachment.length }, attachment };
+  const bytes = Buffer.from(canonicalize(factsWithoutTimestamps(type, content)));
+  return contentForApprovers({ kind: 'message', bytes });
 }
 
 /** Returns undefined for invalid UTF-8, and for text that a terminal or browser could display misleadingly. */

@@ -1,13 +1,15 @@
 /** Turns a request for an OpenPGP self-certification into the digest that `sign` rules, limits and the audit log see. */
 
 import { createPublicKey } from 'node:crypto';
+import { shownContent } from '../approvals/governed-change.ts';
+import { canonicalize } from '../audit/entry/canonical.ts';
 import type { EntryDraft } from '../audit/entry/entry.ts';
 import { Failure } from '../common/errors/failure.ts';
 import { distinct } from '../keys/public-keys.ts';
 import { buildCertification, type Certification } from '../proto/openpgp-certification.ts';
 import { keyMaterial } from '../proto/openpgp-format.ts';
 import { certificationProblem, describeCertification } from './certification-fields.ts';
-import { type ContentForApprovers, factsForApprovers } from './content-for-approvers.ts';
+import type { ContentForApprovers } from './content-for-approvers.ts';
 import type { Content } from './request-validation.ts';
 import { type KeyPermitted, Refused } from './use.ts';
 
@@ -57,13 +59,14 @@ export class SelfCertification {
     return undefined;
   }
 
-  /** The digest ties the approval to these exact bytes, and to the `input` of the audit entry. */
+  /**
+   * The digest ties the approval to these exact bytes, and to the `input` of the audit entry. The text stays in the
+   * document: it describes only the key, and as an attachment it could not be told from a message with the same bytes.
+   */
   forApprovers(): ContentForApprovers {
     const signedDigest = Buffer.from(this.content?.bytes ?? []).toString('hex');
-    return factsForApprovers('openpgp-certification', {
-      ...describeCertification(this.#fields),
-      signedDigest,
-    });
+    const text = canonicalize({ ...describeCertification(this.#fields), signedDigest });
+    return { content: shownContent('openpgp-certification', text) };
   }
 
   detail(): EntryDraft['detail'] {

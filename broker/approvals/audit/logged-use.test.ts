@@ -14,6 +14,7 @@ import {
   START,
 } from '../../../test/fakes/approvals/approval-fixture.ts';
 import { canonicalize } from '../../audit/entry/canonical.ts';
+import { factsForApprovers } from '../../keyuse/content-for-approvers.ts';
 import type { ApprovalRequirement } from '../request/approval-requirement.ts';
 import { type LoggedValue, type ProvenEntry, type UseEvidence, verifyApprovalUse } from './logged-use.ts';
 import { citedApproval } from './used-approval.ts';
@@ -396,6 +397,21 @@ describe('verifyApprovalUse by content type', () => {
       };
     expect(await check(leaf, { change: told('aa') })).toEqual([]);
     expect((await check(leaf, { change: told('bb') })).join()).toContain('differs in: content');
+  });
+
+  it.each([
+    ['sign-certificate', 'x509'],
+    ['sign-ssh-certificate', 'ssh'],
+  ])('compares the facts in the entry of %s with the digest that was approved', async (operation, type) => {
+    const shown = factsForApprovers(type, { subject: 'a.example', lifetime: 60n });
+    const leaf = await used(approvalRequirement(undefined, { operation, ...shown }));
+    const told =
+      (subject: string): Change =>
+      ({ use }) => {
+        Object.assign(use['inputs'] as object, { typed: { type, facts: { subject, lifetime: '~i60' } } });
+      };
+    expect(await check(leaf, { change: told('a.example') })).toEqual([]);
+    expect((await check(leaf, { change: told('b.example') })).join()).toContain('differs in: content');
   });
 
   it('accepts an approval for a specific key version only if the audited request asked for that version', async () => {

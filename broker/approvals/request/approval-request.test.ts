@@ -124,7 +124,7 @@ describe('renderApprovalRequest', () => {
     ).toMatch(/everything that the rule allows[\s\S]*up to 50 times[\s\S]*ANY: a standing grant/);
     expect(
       renderApprovalRequest({ ...ACT, content: { kind: 'attached', sha256: digest, bytes: 99 } }),
-    ).toContain('attached, 99 bytes');
+    ).toContain('NOT AVAILABLE: 99 bytes');
   });
 
   it('prevents a requester from spoofing request fields through the content or key name', async () => {

@@ -10,6 +10,7 @@ import type { Branch, Seats } from '../../../policy/quorum.ts';
 import { describeBranches, describeSeats } from '../../../policy/rule/describe-quorum.ts';
 import { canonicalize } from '../../audit/entry/canonical.ts';
 import { isRecord } from '../../common/unknown.ts';
+import { inlineContent, SHOWN_TEXT_BYTES } from './inline-content.ts';
 import type { Manifest } from './manifest.ts';
 
 /**
@@ -74,11 +75,11 @@ export function describeRequester({ requester, onBehalfOf }: RequesterChain): st
 }
 
 export type ApprovalContent =
-  /** A readable description of a typed signature, a new key or a policy. At most 16 KiB as JSON. */
+  /** A change to a key, the policy or a cluster, in at most 16 KiB of JSON. In stored documents, also typed signing. */
   | { readonly kind: 'shown'; readonly type: string; readonly text: string; readonly sha256: string }
-  /** A text message, shown verbatim. */
+  /** A text message. Only stored documents have this kind. */
   | { readonly kind: 'message'; readonly text: string; readonly sha256: string; readonly bytes: number }
-  /** Binary content, or content above 16 KiB. Approvers fetch it separately. */
+  /** The content of a key use, or a long change. Approvers fetch it separately, so it stays out of the audit log. */
   | { readonly kind: 'attached'; readonly sha256: string; readonly bytes: number }
   /** A checksum list, which approvers fetch like attached content. Each listed file can be signed once. */
   | Manifest['content']
@@ -124,7 +125,7 @@ export const BY_THE_REQUESTER = 'by who asked';
 export const reasonText = (reason: string): string =>
   reason === BY_THE_REQUESTER ? 'by the requester' : reason;
 
-/** Maximum JSON size of inline content. Larger content is `attached`. */
+/** Maximum JSON size of inline content. */
 export const MAX_SHOWN_BYTES = 16 * 1024;
 export const MAX_ATTACHMENT_BYTES = 1024 * 1024;
 export const MAX_DOCUMENT_BYTES = 24 * 1024;
@@ -372,7 +373,8 @@ function bareDigestRow(signed: string, digest: string): [string, string] {
 
 /**
  * Renders every field of the document, and the unsigned facts that the broker reports with it. Lines end in `\n`, and
- * control characters are escaped. @throws ActError if `digest` does not match the document
+ * control characters are escaped. The caller has checked `attachment` against the document.
+ * @throws ActError if `digest` does not match the document
  */
 export function renderApprovalRequest(
   act: ApprovalRequest,
@@ -385,8 +387,9 @@ export function renderApprovalRequest(
     readonly digest?: string | undefined;
     readonly keyVersion?: number;
   } = {},
+  attachment?: Uint8Array,
 ): string {
-  const { content, onBehalfOf, bound = {} } = act;
+  const { onBehalfOf, bound = {} } = act;
   const unbound = Object.entries(claims).filter(([name, value]) => !isBoundClaim(bound, name, value));
   const rows: (readonly [string, string])[] = [
     ['approval', approvalId(approvalDocument(act))],
@@ -414,34 +417,8 @@ export function renderApprovalRequest(
   const claimed = contextOf({ ...act.context, artefact });
   if (claimed !== undefined) rows.push(['context', "the requester's own claim, NOT VERIFIED by the broker"]);
   for (const [field, text] of contextEntries(claimed)) rows.push([`  ${field}`, text]);
-  const lines: string[] = [];
-  switch (content.kind) {
-    case 'any':
-      rows.push(['content', 'ANY: a standing grant for whatever the rule allows']);
-      break;
-    case 'not-shown':
-      rows.push(['content', `CONTENT NOT SHOWN: a bare digest of ${content.bytes} bytes`]);
-      rows.push(bareDigestRow(content.sha256, digest));
-      break;
-    case 'attached':
-      rows.push(['content', `attached, ${content.bytes} bytes: fetch and read it before you sign`]);
-      rows.push(['sha-256', hex(content.sha256)]);
-      break;
-    case 'manifest':
-      rows.push(['content', `a list of ${content.files} files, each to be signed once`]);
-      rows.push(['sha-256', hex(content.sha256)]);
-      break;
-    case 'message':
-      rows.push(['content', `text of ${content.bytes} bytes`], ['sha-256', hex(content.sha256)]);
-      lines.push(...quoteLines(content.text));
-      break;
-    case 'shown':
-      rows.push(['content', content.type], ['sha-256', hex(content.sha256)]);
-      lines.push(...quoteLines(indented(content.text)));
-      break;
-    default:
-      content satisfies never;
-  }
+  const { rows: contentRows, lines = [] } = contentPart(act, digest, attachment);
+  rows.push(...contentRows);
   rows.push(['authority', hex(act.authority)], ['nonce', act.nonce]);
   const at = rows.findIndex(([name]) => name === 'sha-256') + 1;
   // Digests stay on one line, so that they can be searched for.
@@ -449,14 +426,44 @@ export function renderApprovalRequest(
     ([name, value]) =>
       `${`${name}:`.padEnd(NAME_COLUMNS)}${name.startsWith('sha-') ? value : wrapForTerminal(value, NAME_COLUMNS).join(`\n${' '.repeat(NAME_COLUMNS)}`)}`,
   );
-  if (lines.length > 0) text.splice(at, 0, ...lines);
+  if (lines.length > 0) text.splice(at, 0, lines.join('\n'));
   return `${text.join('\n')}\n`;
+}
+
+function contentPart(
+  act: ApprovalRequest,
+  digest: string,
+  attachment: Uint8Array | undefined,
+): { readonly rows: readonly (readonly [string, string])[]; readonly lines?: readonly string[] } {
+  const inline = act.content.kind === 'attached' ? inlineContent(act.operation, attachment) : undefined;
+  const content = inline ?? act.content;
+  if (content.kind === 'any')
+    return { rows: [['content', 'ANY: a standing grant for whatever the rule allows']] };
+  const rows = (what: string) => [['content', what] as const, ['sha-256', hex(content.sha256)] as const];
+  switch (content.kind) {
+    case 'not-shown': {
+      const what = `CONTENT NOT SHOWN: a bare digest of ${content.bytes} bytes`;
+      return { rows: [['content', what], bareDigestRow(content.sha256, digest)] };
+    }
+    case 'attached':
+      if (attachment === undefined)
+        return {
+          rows: rows(`NOT AVAILABLE: ${content.bytes} bytes, kept for approvers until the request closes`),
+        };
+      return { rows: rows(`attached, ${content.bytes} bytes`), lines: [renderContent(attachment)] };
+    case 'manifest':
+      return { rows: rows(`a list of ${content.files} files, each to be signed once`) };
+    case 'message':
+      return { rows: rows(`text of ${content.bytes} bytes`), lines: quoteLines(content.text) };
+    case 'shown':
+      return { rows: rows(content.type), lines: quoteLines(indented(content.text)) };
+    default:
+      return content satisfies never;
+  }
 }
 
 /** Bytes of binary content to show: enough to identify the file type. */
 const SHOWN_BYTES = 256;
-/** The requester controls the text, and escaping invisible characters can multiply its length. */
-const SHOWN_TEXT_BYTES = 64 * 1024;
 
 /** Renders attached content for an approver, with the same escaping as inline content. */
 export function renderContent(content: Uint8Array): string {

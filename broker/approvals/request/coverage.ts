@@ -151,7 +151,8 @@ const CONTENTS: {
 } = {
   any: () => undefined,
   message: ({ sha256, bytes }, use) => contentAnd(sha256, use, compareInput('message', sha256, bytes, use)),
-  attached: ({ sha256, bytes }, use) => contentAnd(sha256, use, compareInput('message', sha256, bytes, use)),
+  attached: ({ sha256, bytes }, use) =>
+    contentAnd(sha256, use, compareInput('message', sha256, bytes, use) ?? compareCertificate(sha256, use)),
   manifest: ({ sha256 }, use) => same(sha256, use.shownSha256),
   'not-shown': ({ sha256, bytes }, use) =>
     contentAnd(sha256, use, compareInput('digest', sha256, bytes, use)),
@@ -215,6 +216,13 @@ function compareCertified(type: string, text: string, use: ContentReport): Compa
   if (type !== 'openpgp-certification') return undefined;
   const digest = Buffer.from(String(factsInText(type, text)?.['signedDigest']), 'hex');
   return compareInput('digest', hash('sha256', digest, 'base64url'), digest.length, use);
+}
+
+/** A certificate's attachment is exactly its facts. That of a JWT or an envelope has content that no entry records. */
+function compareCertificate(sha256: string, { typed }: ContentReport): Comparison {
+  if (typed?.facts === undefined) return undefined;
+  if (typed.type !== 'x509' && typed.type !== 'ssh') return undefined;
+  return same(sha256, hash('sha256', canonicalize(typed.facts), 'base64url'));
 }
 
 function compareTyped(type: string, text: string, { typed }: ContentReport): Comparison {

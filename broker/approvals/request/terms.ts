@@ -11,12 +11,14 @@ import { canonicalize } from '../../audit/entry/canonical.ts';
 import { Failure } from '../../common/errors/failure.ts';
 import {
   ANY,
+  type ApprovalContent,
   type ApprovalRequest,
   contentProblem,
   MAX_DOCUMENT_BYTES,
   type RequesterChain,
 } from './approval-request.ts';
 import type { ApprovalRequirement } from './approval-requirement.ts';
+import { inlineContent } from './inline-content.ts';
 import { type Manifest, ManifestError, parseManifest } from './manifest.ts';
 import { bindClaims } from './verified-claims.ts';
 
@@ -174,12 +176,33 @@ export function listingOf({
   }
 }
 
+/** To rebuild a stored document, pass it as the last argument. */
 export function buildApprovalRequest(
   origin: string,
   terms: ApprovalTerms,
-  { notBefore, notAfter, nonce }: Pick<ApprovalRequest, 'notBefore' | 'notAfter' | 'nonce'>,
+  stored: Pick<ApprovalRequest, 'notBefore' | 'notAfter' | 'nonce'> & { readonly content?: ApprovalContent },
 ): ApprovalRequest {
-  return { v: 1, origin, ...terms, notBefore, notAfter, nonce };
+  const { notBefore, notAfter, nonce } = stored;
+  return {
+    v: 1,
+    origin,
+    ...terms,
+    content: contentAsStored(terms, stored.content),
+    notBefore,
+    notAfter,
+    nonce,
+  };
+}
+
+/** A stored document may hold the text that the terms attach. The operation decides its kind, never the document. */
+function contentAsStored(
+  { content, operation }: ApprovalTerms,
+  stored: ApprovalContent | undefined,
+): ApprovalContent {
+  if (content.kind !== 'attached') return content;
+  if (stored === undefined || !('text' in stored)) return content;
+  const inline = inlineContent(operation, Buffer.from(stored.text));
+  return inline?.sha256 === content.sha256 ? inline : content;
 }
 
 /** Returns a key that is equal for identical requests. `excluded` separates runs that some approvers may not approve. */

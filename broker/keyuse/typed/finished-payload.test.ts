@@ -74,8 +74,8 @@ it.each([
 ])(
   'for a JWT request with %s, the text shown to approvers matches the audited JWT fields',
   (_what, { forApprovers, facts }) => {
-    const { content } = factsForApprovers('jwt', forApprovers);
-    expect(factsInText('jwt', content.text)).toEqual(factsWithoutTimestamps('jwt', facts));
+    const { attachment } = factsForApprovers('jwt', forApprovers);
+    expect(factsInText('jwt', String(attachment))).toEqual(factsWithoutTimestamps('jwt', facts));
   },
 );
 

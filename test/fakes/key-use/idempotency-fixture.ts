@@ -5,6 +5,7 @@ import { join } from 'node:path';
 import { KeyUse } from '../../../broker/api/workload/key-use.ts';
 import { keyUseHandlers } from '../../../broker/api/workload/key-use-service.ts';
 import { ApprovalService } from '../../../broker/approvals/approval-service.ts';
+import { contentProof } from '../../../broker/approvals/request/approval-request.ts';
 import type { EntryDraft } from '../../../broker/audit/entry/entry.ts';
 import { parseEntry } from '../../../broker/audit/entry/entry-format.ts';
 import type { LoggedEntry } from '../../../broker/audit/query/queries.ts';
@@ -327,7 +328,9 @@ export class RepeatFixture {
   async approve(id: string): Promise<void> {
     for (const person of this.people) {
       const { document } = (await this.approvals.get(id, { approver: person.id }))!;
-      await this.approvals.approve(id, person.id, await person.sign(document), person.voter);
+      const content = await this.approvals.attachment(id, person.id);
+      const proof = content && contentProof(id, content);
+      await this.approvals.approve(id, person.id, await person.sign(document), person.voter, proof);
     }
   }
 

@@ -7,6 +7,7 @@ import { setTimeout as pause } from 'node:timers/promises';
 import { type LastmileClient, LastmileError } from '../../../broker/client/client.ts';
 import { type ControlClient, connectControl } from '../../../broker/client/control-client.ts';
 import { Person } from '../../fakes/approvals/approval-fixture.ts';
+import { fetchedProof } from '../../fakes/approvals/fetched-proof.ts';
 import type { ClusterBroker } from '../../fakes/cluster/cluster.ts';
 import { typeIn } from '../../fakes/commands/terminal.ts';
 import { connectOptions, issueSvid, PAYMENTS } from '../../fakes/instance/instance-clients.ts';
@@ -381,8 +382,10 @@ export class Load {
     const shown = await attempt(approver.approvals('Get', { id }));
     if (!shown?.approval) return false;
     const { signature: jws } = (await alice.sign(shown.approval.act)) as { signature: string };
+    // A standing grant has no attachment.
+    const contentProof = (await attempt(fetchedProof(approver, id))) ?? '';
     this.history.voted.add(id);
-    return (await attempt(approver.approvals('Approve', { id, jws }))) !== undefined;
+    return (await attempt(approver.approvals('Approve', { id, contentProof, jws }))) !== undefined;
   }
 
   /** Unfreezes at the same broker unless it is removed, so that a delayed Unfreeze cannot lift the next freeze. */

@@ -10,11 +10,13 @@ import {
   type ApprovalRequest,
   approvalDigest,
   approvalDocument,
+  contentProof,
   type VoteSignature,
 } from '../../../broker/approvals/request/approval-request.ts';
 import { verifyVote } from '../../../broker/approvals/signatures/vote-signature.ts';
 import type { LastmileClient } from '../../../broker/client/client.ts';
 import type { ControlClient } from '../../../broker/client/control-client.ts';
+import { sha256Text } from '../../../broker/keys/algorithms.ts';
 import type { ApproverKey } from '../../../policy/quorum.ts';
 import { passkeyAssertion } from '../../fakes/approvals/passkey.ts';
 import { runLastmile } from '../../fakes/instance/instance.ts';
@@ -101,7 +103,7 @@ async function documentOf(name: string, id: string): Promise<string> {
   return (await approvers.approvals('Get', { id })).approval!.act;
 }
 
-async function byCarol(id: string): Promise<string> {
+async function byCarol(id: string, text: string): Promise<string> {
   const challenge = approvalDigest(await documentOf('carol', id));
   const webauthn = passkeyAssertion(treasury.passkey, {
     challenge,
@@ -110,7 +112,8 @@ async function byCarol(id: string): Promise<string> {
     counter: 1,
   });
   await using approvers = await approver(treasury.instance, 'carol');
-  return (await approvers.approvals('Approve', { id, webauthn })).approval!.state;
+  const proof = contentProof(id, Buffer.from(text));
+  return (await approvers.approvals('Approve', { id, contentProof: proof, webauthn })).approval!.state;
 }
 
 describe('a 2-of-3 quorum', () => {
@@ -156,10 +159,15 @@ describe('a 2-of-3 quorum', () => {
       expect(
         await verifyVote(detail.signature, detail.key, approvalDocument(detail.act), undefined),
       ).toBeDefined();
-      expect(detail.act.content).toMatchObject({ text: 'pay 100 EUR to DE02 1203' });
+      expect(detail.act.content).toEqual({
+        kind: 'attached',
+        bytes: 24,
+        sha256: sha256Text(Buffer.from('pay 100 EUR to DE02 1203')),
+      });
       people.push(detail.approver);
     }
     expect(people).toEqual(['alice', 'bob']);
+    expect(JSON.stringify(all)).not.toContain('DE02 1203');
     const audited = await runLastmile(['audit', 'show', String(log.leafIndex), '--instance', directory]);
     expect(audited).toMatch(
       /approved by alice \(sshsig, entry \d+\): the signature verifies\napproved by bob \(jws, entry/,
@@ -182,12 +190,16 @@ describe('a 2-of-3 quorum', () => {
     for (let cursor = 0; id === '';) {
       const changes = await approvers.approvals('Watch', { cursor });
       cursor = changes.cursor;
-      id = changes.approvals.find(({ act, state }) => act.includes('"pay 7"') && state === 'open')?.id ?? '';
+      id =
+        changes.approvals.find(
+          ({ act, state }) => act.includes(sha256Text(Buffer.from('pay 7'))) && state === 'open',
+        )?.id ?? '';
     }
-    expect(await byCarol(id)).toBe('open');
+    expect(await byCarol(id, 'pay 7')).toBe('open');
     const { directory } = treasury.instance;
-    const document = await lastmile('alice', 'show', id, '--signing-input');
-    expect(document).toBe(await documentOf('alice', id));
+    const document = await documentOf('alice', id);
+    const exported = await lastmile('alice', 'show', id, '--signing-input');
+    expect(exported.split('\n')).toEqual(expect.arrayContaining(['  | pay 7', document]));
     const made = treasury.ssh.sign(document) as { signature: string };
     writeFileSync(join(directory, 'made.sig'), made.signature);
     await lastmile('bob', 'approve', id, '--approver', 'alice', '--signature', join(directory, 'made.sig'));
@@ -247,7 +259,9 @@ describe('a 2-of-3 quorum', () => {
     const waiting = refusal(sign('pay 666 to Mallory', KEY, { waitForApproval: true }));
     await lastmile('bob', 'reject', id, '--reason', 'not our account');
     expect((await waiting).message).toContain('not our account');
-    await expect(byCarol(id)).rejects.toMatchObject({ message: expect.stringContaining('already rejected') });
+    await expect(byCarol(id, 'pay 666 to Mallory')).rejects.toMatchObject({
+      message: expect.stringContaining('already rejected'),
+    });
     expect(await refusal(sign('pay 666 to Mallory'))).toMatchObject({ reason: 'RATE_LIMITED' });
     expect(await lastmile('carol', 'list', '--all')).toContain('rejected');
   });

@@ -422,7 +422,7 @@ describe('a release on a phone', () => {
     await review(changed);
     await page.getByText('does not match the digest in this request').waitFor();
     await page.tap('#approve');
-    await page.getByText('Fetch and read the content first').waitFor();
+    await page.getByText('so you cannot approve').waitFor();
     expect(votes).toEqual([]);
   });
 
@@ -556,7 +556,7 @@ describe('the page', () => {
     );
   });
 
-  test("blocks approval until the approver fetches the attached content, and checks it against the approval request's digest", async () => {
+  test("shows attached content at once, and blocks approval unless it matches the approval request's digest", async () => {
     await visitAsApprover();
     const content = (bytes: Buffer): ApprovalRequest['content'] => ({
       kind: 'attached',
@@ -566,11 +566,6 @@ describe('the page', () => {
     const fine = ask({ content: content(attachment) }, { hasAttachment: true });
     const changed = ask({ content: content(Buffer.from('another')) }, { hasAttachment: true });
     await signIn(`/#${fine.id}`);
-    // The page blocks approval until it has shown the content.
-    await visitor.page.getByRole('button', { name: 'Approve with your passkey' }).click();
-    await visitor.page.getByText('Fetch and read the content first').waitFor();
-    expect(votes).toEqual([]);
-    await visitor.page.getByRole('button', { name: 'Fetch the content' }).click();
     await visitor.page.getByText('the SHA-256 matches the digest in the request').waitFor();
     expect((await visitor.page.locator('.lines li').allTextContents()).join('\n')).toBe(String(attachment));
     const download = visitor.page.waitForEvent('download');
@@ -578,8 +573,11 @@ describe('the page', () => {
     expect((await download).suggestedFilename()).toBe(`content-of-${fine.id}.bin`);
     await visitor.page.goto(`${origin}/#${changed.id}`);
     await visitor.page.getByRole('heading', { name: 'sign with' }).waitFor();
-    await visitor.page.getByRole('button', { name: 'Fetch the content' }).click();
     await visitor.page.getByText('does not match the digest in this request').waitFor();
+    expect(await visitor.page.locator('.lines li').count()).toBe(0);
+    await visitor.page.getByRole('button', { name: 'Approve with your passkey' }).click();
+    await visitor.page.getByText('so you cannot approve').waitFor();
+    expect(votes).toEqual([]);
   });
 
   test('shows an error and records no vote when user verification fails', async () => {

@@ -245,14 +245,15 @@ async function showApproval(id: string): Promise<void> {
   );
   fill('approval-votes', ...votesPart(detail));
   element('attachment', HTMLElement).hidden = !detail.hasAttachment;
-  element('attachment-fetch', HTMLElement).hidden = false;
   for (const part of ['digest', 'text', 'save']) fill(`attachment-${part}`);
   showChoices(detail, request);
   element('reason', HTMLTextAreaElement).value = '';
   contentProof = '';
   current = detail;
   show('approval');
-  if (content.kind === 'manifest' && detail.state === 'open') await fetchAttachment();
+  if (!detail.hasAttachment) return;
+  if (detail.state === 'open' || detail.state === 'approved') await fetchAttachment();
+  else fill('attachment-digest', 'The content was deleted when the request closed.');
 }
 
 /** Shows the buttons that this approver can use, and says what a vote would do. */
@@ -290,7 +291,7 @@ function challengeOf(act: string): Promise<Uint8Array<ArrayBuffer>> {
 async function fetchAttachment(): Promise<void> {
   if (current === undefined) return;
   const { id } = current;
-  const { content } = JSON.parse(current.document) as SignedRequest;
+  const { content, operation } = JSON.parse(current.document) as SignedRequest;
   const bytes = fromBase64((await callApi<AttachedContent>('attachment', { id })).content);
   const [digest, proof] = [toBase64Url(await sha256(bytes)), await proofOf(id, bytes)];
   // The approver may have opened another request meanwhile.
@@ -298,9 +299,11 @@ async function fetchAttachment(): Promise<void> {
   if (content.kind === 'any' || content.sha256 !== digest)
     throw new Error('the fetched content does not match the digest in this request: do not approve it');
   const isList = content.kind === 'manifest';
-  fill('attachment-text', ...(isList ? manifestPart(bytes, content.files) : attachmentPart(bytes)));
+  fill(
+    'attachment-text',
+    ...(isList ? manifestPart(bytes, content.files) : attachmentPart(bytes, operation)),
+  );
   fill('attachment-digest', `${bytes.length} bytes; the SHA-256 matches the digest in the request.`);
-  element('attachment-fetch', HTMLElement).hidden = isList;
   contentProof = proof;
   const save = document.createElement('a');
   save.textContent = isList ? 'Save the list' : 'Save the content';
@@ -320,7 +323,9 @@ async function approve(): Promise<void> {
   if (current === undefined || signedIn === undefined) return;
   const { id, document: act, hasAttachment } = current;
   if (hasAttachment && contentProof === '')
-    throw new Error('Fetch and read the content first: the request contains only its digest.');
+    throw new Error(
+      'The content is missing or does not match its digest, so you cannot approve. Reload the page to try again.',
+    );
   const assertion = await getAssertion(await challengeOf(act), signedIn.credentialIds);
   const { state } = await callApi<VoteResult>('approve', { id, contentProof, ...assertion });
   const { open } = await returnToList();
@@ -369,7 +374,6 @@ function onClick(id: string, work: () => Promise<unknown>): void {
 onClick('sign-in', signIn);
 onClick('sign-out', signOut);
 onClick('refresh', showList);
-onClick('attachment-fetch', fetchAttachment);
 onClick('approve', approve);
 onClick('to-reject', async () => element('reason', HTMLElement).focus());
 element('reject-form', HTMLFormElement).addEventListener('submit', (event) => {

@@ -111,20 +111,13 @@ export function contentPart({ content }: SignedRequest, bareDigest: string): Chi
   if (content.kind === 'shown') return [node('p', 'small', `Type: ${content.type}`), typed(content), digest];
   if (content.kind === 'message')
     return [node('p', 'small', `Text of ${content.bytes} bytes`), lines(content.text), digest];
-  return content.kind === 'attached'
-    ? [
-        node('p', '', `An attachment of ${content.bytes} bytes. Fetch and read it before you approve.`),
-        digest,
-      ]
-    : [
-        bareDigest === ''
-          ? node('p', 'small', 'The digest itself is not available.')
-          : fields([[`SHA-${content.bytes * 8}`, node('code', 'digest', bareDigest)]]),
-      ];
+  if (content.kind === 'attached') return [digest];
+  if (bareDigest === '') return [node('p', 'small', 'The digest itself is not available.')];
+  return [fields([[`SHA-${content.bytes * 8}`, node('code', 'digest', bareDigest)]])];
 }
 
 /** Renders fetched content, after the caller has checked it against the document's digest. */
-export function attachmentPart(bytes: Uint8Array): Child[] {
+export function attachmentPart(bytes: Uint8Array, operation: string): Child[] {
   const decoder = (): TextDecoder => new TextDecoder('utf-8', { fatal: true, ignoreBOM: true });
   const partial = (what: string, limit: number): Child =>
     bytes.length > limit
@@ -142,6 +135,9 @@ export function attachmentPart(bytes: Uint8Array): Child[] {
   }
   // Stream mode omits a character that the cut splits.
   const text = decoder().decode(bytes.subarray(0, SHOWN_TEXT_BYTES), { stream: true });
+  // Only for typed signing does the broker write the JSON. A message that looks like JSON stays as it is.
+  if (operation.startsWith('sign-') && bytes.length <= SHOWN_TEXT_BYTES)
+    return [typed({ type: operation, text })];
   return [partial('text', SHOWN_TEXT_BYTES), lines(text), partial('text', SHOWN_TEXT_BYTES)];
 }
 

@@ -218,7 +218,6 @@ describe('approvals', () => {
     const id = approvalId(attached);
     shell.answers('Get', approval({ id, act: attached }));
     const approve = ['approvals', 'approve', id, '--yes', '--jws-key', 'key'];
-    expect((await shell.run(approve)).err).toContain('has an attachment, which you must review');
     writeFileSync(shell.path('read'), 'other');
     expect((await shell.run([...approve, '--attachment', 'read'])).code).toBe(4);
     shell.answers('GetAttachment', { content: Buffer.from('wrong') });
@@ -228,6 +227,82 @@ describe('approvals', () => {
     writeFileSync(shell.path('read'), 'long');
     expect((await shell.run([...approve, '--attachment', 'read'])).code).toBe(0);
     expect(shell.seen).toMatchObject({ id, contentProof: contentProof(id, Buffer.from('long')) });
+  });
+});
+
+describe('a request with attached content', () => {
+  const TEXT = 'pay 100\nto \u202eDE02';
+  const VERBS = ['show', 'show --json', 'show --signing-input', 'approve --yes --jws-key key'];
+
+  async function run(
+    verb: string,
+    content: Buffer,
+    { sent = content, operation = 'sign', state = 'open' } = {},
+  ) {
+    const digest = createHash('sha256').update(content).digest('base64url');
+    const act = approvalDocument({
+      ...ACT,
+      operation,
+      content: { kind: 'attached', sha256: digest, bytes: content.length },
+    });
+    const id = approvalId(act);
+    writeFileSync(
+      shell.path('key'),
+      generateKeyPairSync('ed25519').privateKey.export({ type: 'pkcs8', format: 'pem' }),
+    );
+    shell.answers('Get', approval({ id, act, state }));
+    shell.answers('Approve', approval());
+    shell.answers('GetAttachment', { content: sent });
+    if (sent === null) {
+      shell.broker.answers.set('GetAttachment', () => {
+        throw refusal('REQUEST_INVALID', 'no', 'the attachment does not exist or you may not see it');
+      });
+    }
+    return { ...(await shell.run(['approvals', ...verb.split(' '), id])), id, act };
+  }
+
+  it('is displayed, escaped, by every command that leads to a vote', async () => {
+    const quoted = '  | pay 100\n  | to \\u{202e}DE02\n';
+    expect((await run('show', Buffer.from(TEXT))).out).toContain(quoted);
+    expect(JSON.parse((await run('show --json', Buffer.from(TEXT))).out).text).toBe(TEXT);
+    const exported = await run('show --signing-input', Buffer.from(TEXT));
+    expect(exported).toMatchObject({ out: exported.act, err: expect.stringContaining(quoted) });
+    const { id, ...voted } = await run('approve --yes --jws-key key', Buffer.from(TEXT));
+    expect(voted).toMatchObject({ code: 0, err: expect.stringContaining(quoted) });
+    expect(shell.seen).toMatchObject({ contentProof: contentProof(id, Buffer.from(TEXT)) });
+  });
+
+  it('is indented only for typed signing', async () => {
+    const json = Buffer.from('{"claims":{"sub":"u1"}}');
+    expect((await run('show', json, { operation: 'sign-jwt' })).out).toMatch(
+      /content: +jwt\n.*\| {5}"sub": "u1"\n/s,
+    );
+    expect((await run('show', json)).out).toContain(`  | ${json}\n`);
+  });
+
+  it.each(VERBS)('`%s` exits 4, and displays nothing, if the text does not match', async (verb) => {
+    const { code, out, err } = await run(verb, Buffer.from(TEXT), { sent: Buffer.from('pay 999') });
+    expect([code, out, err]).toEqual([4, '', expect.stringContaining('does not match the digest')]);
+    expect(err).not.toContain('pay 999');
+  });
+
+  it.each([
+    [{ sent: null }, 'does not have the content'],
+    [{ state: 'used' }, 'already used'],
+  ])('gets no vote if the text is missing: %j', async (how, why) => {
+    expect((await run('show', Buffer.from(TEXT), how)).out).toContain('NOT AVAILABLE');
+    const refused = await run('approve --yes --jws-key key', Buffer.from(TEXT), how);
+    expect(refused).toMatchObject({ code: 1, err: expect.stringContaining(why) });
+    expect(shell.seen).not.toHaveProperty('jws');
+  });
+
+  it.each([
+    ['binary', Buffer.from([0xff, 0x00])],
+    ['above 64 KiB', Buffer.alloc(65_537, 'a')],
+  ])("needs the approver's own copy if it is %s", async (_what, content) => {
+    const refused = await run('approve --yes --jws-key key', content);
+    expect(refused).toMatchObject({ code: 2, err: expect.stringContaining('--attachment FILE') });
+    expect(shell.seen).not.toHaveProperty('jws');
   });
 });
 

@@ -1,6 +1,5 @@
 /** Implements `lastmile approvals`, which lists approval requests and votes on them. */
 
-import { createHash } from 'node:crypto';
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { Command } from 'commander';
 import { quoteLines, wrapForTerminal } from '../../../../policy/names/display-text.ts';
@@ -16,28 +15,26 @@ import {
   reasonText,
   renderApprovalRequest,
 } from '../../../approvals/request/approval-request.ts';
+import { inlineContent } from '../../../approvals/request/inline-content.ts';
 import type { ControlClient } from '../../../client/control-client.ts';
-import { lastmile } from '../../../common/command-hint.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import type { Approval__Output } from '../../../proto/gen/lastmile/v1/Approval.ts';
 import { positiveInteger, seconds } from '../../input/arguments.ts';
-import { readFileBytes, readInput, writeOutput } from '../../input/files.ts';
-import { formatList, listedIn, MAX_LIST_FILE_BYTES } from '../../input/release-files.ts';
+import { writeOutput } from '../../input/files.ts';
 import { CONTROL, type Connect, onDemand } from '../../runner/connections.ts';
 import { commandsOf } from '../../runner/runner.ts';
 import { confirm } from '../../shared/confirm.ts';
 import { attests } from '../../shared/connection.ts';
 import type { CliContext } from '../../shared/context.ts';
-import { failureReportOf } from '../../shared/failure.ts';
 import { type Omission, omissionLines } from '../../shared/omissions.ts';
 import { fields, json, printable, table, write } from '../../shared/output.ts';
 import { rejectUnusedOptions } from '../../shared/unused-options.ts';
 import { APPROVER } from './approver-connection.ts';
 import { approverSignature, SIGNATURE_OPTIONS } from './approver-signature.ts';
+import { type AttachingRequest, fetchContent, requireContent, reviewedContent } from './attached-content.ts';
 import { brokersId, fullIdOf, isIdOf } from './full-id.ts';
 import { listOwnApprovals, ownApprovalTable, withdrawOwnApproval } from './own-approvals.ts';
 
-const MAX_ATTACHMENT_BYTES = 1024 * 1024;
 const OWN_HELP =
   'act as the requesting workload, on the workload listener (default for a profile with evidence)';
 const OLDER_REQUESTS: Omission = { what: 'older requests' };
@@ -165,8 +162,7 @@ function addShow(approvals: Command, context: CliContext): void {
     arguments: { '<id>': 'ID or full ID of the approval request' },
     options: {
       '--signing-input': 'print the exact bytes that an SSH or JWS signature must cover',
-      '--attachment <file>':
-        'write content that is too large for the request to this file (- for standard output)',
+      '--attachment <file>': 'write the attached content to this file (- for standard output)',
     },
     examples: [
       'lastmile approvals show 1f0c5a0ec3b1d96bd2f1c7e5a4c3b2a1 --as alice',
@@ -187,24 +183,38 @@ function addShow(approvals: Command, context: CliContext): void {
     },
     async run(connect, { args, flags: { attachment, signingInput } }) {
       const approval = await get(connect, args.id);
-      if (attachment === undefined && signingInput !== true) {
-        return { approval, readList: () => fetchList(connect, approval) };
+      if (attachment !== undefined) {
+        await writeOutput(context, attachment, [await requireContent(connect, attaching(approval))], 0o600);
+        return undefined;
       }
-      // These exact bytes are the whole output, even with --json.
-      const bytes =
-        attachment === undefined ? Buffer.from(approval.act) : await fetchAttachment(connect, approval);
-      await writeOutput(context, attachment, [bytes], 0o600);
+      const content = await fetchContent(connect, attaching(approval));
+      if (signingInput !== true) return { approval, content };
+      // The document names its content only by a digest, which a signer cannot judge.
+      if (hasAttachment(parseDocument(approval).content))
+        await write(context.stderr, requestText(approval, content));
+      await writeOutput(context, undefined, [Buffer.from(approval.act)], 0o600);
       return undefined;
     },
-    json: (shown) => shown && { ...shown.approval, fullId: fullIdOf(shown.approval.act) },
-    text: async (shown) => (shown ? listText(await shown.readList()) + approvalText(shown.approval) : ''),
+    json: (shown) =>
+      shown && { ...withText(shown.approval, shown.content), fullId: fullIdOf(shown.approval.act) },
+    text: (shown) => (shown ? approvalText(shown.approval, shown.content) : ''),
   });
+}
+
+/** Adds the checked attachment as `text`, if it is text that a viewer displays whole. */
+function withText(approval: Approval__Output, content: Uint8Array | undefined) {
+  const inline = content && inlineContent(parseDocument(approval).operation, content);
+  return { ...approval, ...(inline && { text: inline.text }) };
+}
+
+function attaching(approval: Approval__Output): AttachingRequest {
+  return { id: approval.id, state: approval.state, act: parseDocument(approval) };
 }
 
 /** Width of the label column. Reasons are untrusted text, so they are folded here and not by the terminal. */
 const LABEL_COLUMNS = 15;
 
-function approvalText(approval: Approval__Output): string {
+function approvalText(approval: Approval__Output, content: Uint8Array | undefined): string {
   const votes = approval.votes.map(({ approver, method, leafIndex, origin, lost }) =>
     printable(
       `${approver} (${method}, entry ${leafIndex}${origin === '' ? '' : ` of ${origin}`}${lost === '' ? '' : `, no longer counts: ${lost}`})`,
@@ -224,13 +234,15 @@ function approvalText(approval: Approval__Output): string {
     ['methods', approval.methods.join(', ')],
     ['emergency', approval.emergency ? 'yes' : ''],
   ]);
-  return `${requestText(approval)}\n${rest}`;
+  return `${requestText(approval, content)}\n${rest}`;
 }
 
 /** @throws CliError if the reported digest is not the one that the approver would sign for */
-function requestText(approval: Approval__Output): string {
+function requestText(approval: Approval__Output, content?: Uint8Array): string {
+  const act = parseDocument(approval);
+  const list = act.content.kind === 'manifest' ? listText(content) : '';
   try {
-    return renderApprovalRequest(parseDocument(approval), approval);
+    return list + renderApprovalRequest(act, approval, content);
   } catch (cause) {
     if (!(cause instanceof ActError)) throw cause;
     throw new CliError(EXIT.unverified, `the approval request ${cause.message}: do not approve it`, {
@@ -249,7 +261,7 @@ function addApprove(approvals: Command, context: CliContext): void {
       ...SIGNATURE_OPTIONS,
       '--approver <name>': "name of the signer, when you submit another approver's signature",
       '--attachment <file>':
-        'the content that you reviewed, or a checksum list in any form that sign-files reads; required if the request contains only its digest',
+        'the content that you reviewed, or a checksum list in any form that sign-files reads; required for binary content and for text above 64 KiB',
       '--require-attachment': 'refuse to run without --attachment',
       '--yes': 'skip the confirmation prompt; give the full ID that `approvals show` printed',
     },
@@ -267,21 +279,11 @@ function addApprove(approvals: Command, context: CliContext): void {
     },
     async run(connect, { args: { id }, flags }) {
       const approval = await get(connect, id);
-      const act = parseDocument(approval);
-      // The requester chooses the kind of content, so it could otherwise avoid the comparison.
-      if (flags.attachment !== undefined && !hasAttachment(act.content)) {
-        throw new CliError(EXIT.unverified, 'the request has no attachment to compare with your file', {
-          advice: `no vote was cast; see what it asks for with ${lastmile`approvals show ${id}`}`,
-        });
-      }
-      const list = await fetchList(connect, approval);
-      const proof =
-        list && flags.attachment === undefined
-          ? contentProof(brokersId(id), list)
-          : await proveAttachment(context, id, act, flags.attachment);
-      await write(context.stderr, listText(list));
+      const content = await reviewedContent(connect, context, attaching(approval), flags.attachment);
+      // With --signature the document is already signed, but its content has not been seen here.
+      if (flags.signature === undefined || content !== undefined)
+        await write(context.stderr, requestText(approval, content));
       if (flags.signature === undefined) {
-        await write(context.stderr, requestText(approval));
         await confirm(context, {
           isAgreed: flags.yes === true,
           question: 'Approve exactly this?',
@@ -294,7 +296,7 @@ function addApprove(approvals: Command, context: CliContext): void {
         client.approvals('Approve', {
           id: brokersId(id),
           approver: flags.approver ?? '',
-          contentProof: proof,
+          contentProof: content === undefined ? '' : contentProof(brokersId(id), content),
           ...signature,
         }),
       );
@@ -304,48 +306,6 @@ function addApprove(approvals: Command, context: CliContext): void {
     text: (now) =>
       `approved: ${now.approvals} of ${now.approvalsNeeded} approvals received${printable(stillNeeded(openBranchesOf(now)))}; the request is ${stateOf(now)}\n`,
   });
-}
-
-/** Proves that the approver has the content. Above 16 KiB a request holds only a digest, and could be signed unseen. */
-async function proveAttachment(
-  context: CliContext,
-  id: string,
-  { content }: ApprovalRequest,
-  file: string | undefined,
-): Promise<string> {
-  if (!hasAttachment(content)) return '';
-  if (file === undefined) {
-    throw new CliError(
-      EXIT.usage,
-      'the request has an attachment, which you must review before you approve it',
-      {
-        advice: `fetch it with ${lastmile`approvals show ${id} --attachment FILE`}, read it, then pass it with --attachment`,
-      },
-    );
-  }
-  const isAttachment = (bytes: Uint8Array): boolean =>
-    createHash('sha256').update(bytes).digest('base64url') === content.sha256;
-  const bytes =
-    content.kind === 'manifest'
-      ? await readOwnList(context, file, isAttachment)
-      : await readFileBytes(context, file, MAX_ATTACHMENT_BYTES);
-  if (!isAttachment(bytes)) {
-    throw new CliError(
-      EXIT.unverified,
-      `\`${file}\` is not the attachment of this request: its digest does not match`,
-    );
-  }
-  return contentProof(brokersId(id), bytes);
-}
-
-/** Rewrites the list as `sign-files --list` does, unless it already has the request's bytes. */
-async function readOwnList(
-  context: CliContext,
-  file: string,
-  isAttachment: (bytes: Uint8Array) => boolean,
-): Promise<Buffer> {
-  const given = await readInput(context, file, MAX_LIST_FILE_BYTES);
-  return isAttachment(given) ? given : formatList(listedIn(given, file));
 }
 
 function addReject(approvals: Command, context: CliContext): void {
@@ -511,41 +471,11 @@ function verifiedApproval(id: string, approval: Approval__Output | null): Approv
   return approval;
 }
 
-/** Returns undefined unless the request has a checksum list that the caller can fetch: only its approvers can, while it is open. */
-async function fetchList(
-  connect: Connect<ControlClient>,
-  approval: Approval__Output,
-): Promise<Uint8Array | undefined> {
-  if (parseDocument(approval).content.kind !== 'manifest') return undefined;
-  return await fetchAttachment(connect, approval).catch((error: unknown) => {
-    const { reason } = failureReportOf(error) ?? {};
-    if (reason === 'POLICY_DENIED' || reason === 'REQUEST_INVALID') return undefined;
-    throw error;
-  });
-}
-
 /** Precedes the request, so that a long list does not push the request off the screen. */
 function listText(list: Uint8Array | undefined): string {
   if (list === undefined) return '';
   const lines = quoteLines(Buffer.from(list).toString().trimEnd());
   return `files (the names are the requester's own claim):\n${lines.join('\n')}\n`;
-}
-
-/** Compares the content with the given document. A second look-up by its ID could return another document. */
-async function fetchAttachment(
-  connect: Connect<ControlClient>,
-  approval: Approval__Output,
-): Promise<Uint8Array> {
-  const { content: expected } = parseDocument(approval);
-  if (!hasAttachment(expected))
-    throw new CliError(EXIT.usage, 'the request has no attachment: its content is inline');
-  const { content } = await connect((client) => client.approvals('GetAttachment', { id: approval.id }));
-  if (createHash('sha256').update(content).digest('base64url') !== expected.sha256)
-    throw new CliError(
-      EXIT.unverified,
-      'the broker sent an attachment that does not match the digest in the request',
-    );
-  return content;
 }
 
 /** @throws CliError if the document cannot be parsed, because an approver must see all of it before signing */

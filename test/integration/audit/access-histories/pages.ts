@@ -3,6 +3,7 @@
 import { hash } from 'node:crypto';
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
+import { contentProof } from '../../../../broker/approvals/request/approval-request.ts';
 import { type Passkey, passkeyAssertion } from '../../../fakes/approvals/passkey.ts';
 import type { RunningInstance } from '../../../fakes/instance/instance.ts';
 import { send } from '../../../journeys/rotation/http.ts';
@@ -27,6 +28,12 @@ export async function voteOnPages(
   const { challenge } = await call('sign-in-challenge', {});
   await call('sign-in', sign(Buffer.from(challenge, 'base64url')));
   if (verdict === 'reject') return call('reject', { id, reason: 'generated' });
-  const { document } = await call('approval', { id });
-  return call('approve', { id, ...sign(hash('sha256', `lastmile-act-v1\0${document}`, 'buffer')) });
+  const { document, hasAttachment } = await call('approval', { id });
+  const attached = hasAttachment ? await call('attachment', { id }) : undefined;
+  const proof = attached && contentProof(id, Buffer.from(attached.content, 'base64'));
+  return call('approve', {
+    id,
+    contentProof: proof,
+    ...sign(hash('sha256', `lastmile-act-v1\0${document}`, 'buffer')),
+  });
 }
