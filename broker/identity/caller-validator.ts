@@ -2,7 +2,7 @@
 
 import type { AppraisedEvidence } from '../../policy/names/attested.ts';
 import type { RequestContext } from '../../policy/names/request-context.ts';
-import { parseSpiffeId } from '../../policy/names/spiffe-id.ts';
+import { parseSpiffeId, type SpiffeId } from '../../policy/names/spiffe-id.ts';
 import { auditFailure } from '../audit/entry/audit-failure.ts';
 import { Failure } from '../common/errors/failure.ts';
 import type { Cause } from '../proto/causes.ts';
@@ -32,8 +32,8 @@ export interface CallerValidatorOptions {
       readonly latencyMicros: number;
     }): Promise<unknown>;
   };
-  /** SPIFFE IDs of the administrators in lastmile.yaml, who can lift freezes even while frozen. */
-  readonly administrators?: Pick<ReadonlySet<string>, 'has'> | undefined;
+  /** Returns the SPIFFE IDs of the administrators in lastmile.yaml. */
+  readonly administrators?: (() => readonly string[]) | undefined;
 }
 
 /** The time elapsed since the request arrived, and its context. */
@@ -73,8 +73,7 @@ export class CallerValidator {
   #checkFreezes(identity: Caller['identity']): Failure | undefined {
     const { freezes } = this.#options;
     const { spiffeId, credential } = identity;
-    if (freezes.isFrozen('workload', spiffeId.id)) return frozen('this identity');
-    if (freezes.isFrozen('trust-domain', spiffeId.trustDomain)) return frozen('this identity');
+    if (this.#isNameFrozen(spiffeId)) return frozen('this identity');
     // A cut-off comes with freezes of the old keys. Their holder needs a new key, and must not wait for an unfreeze.
     const cutOff = checkCutOffs(freezes, identity);
     if (cutOff !== undefined) return cutOff;
@@ -84,6 +83,11 @@ export class CallerValidator {
     if (this.#isFrozenItself(credential)) return frozen('this key or credential', 'credential-frozen');
     if (this.#hasFrozenEvidence(credential)) return frozen('this identity');
     return undefined;
+  }
+
+  #isNameFrozen({ id, trustDomain }: SpiffeId): boolean {
+    const { freezes } = this.#options;
+    return freezes.isFrozen('workload', id) || freezes.isFrozen('trust-domain', trustDomain);
   }
 
   #checkCertificates({ certificates, origin }: Lineage): Failure | undefined {
@@ -124,25 +128,37 @@ export class CallerValidator {
     if (onBehalfOf === undefined) return false;
     if (isFrozen(onBehalfOf.evidence)) return true;
     if (freezes.isFrozen('subject', onBehalfOf.subject)) return true;
-    if (freezes.isFrozen('workload', onBehalfOf.subject)) return true;
-    return freezes.isFrozen('trust-domain', parseSpiffeId(onBehalfOf.subject).trustDomain);
+    return this.#isNameFrozen(parseSpiffeId(onBehalfOf.subject));
   }
 
   /** For operations that use no key. A denial is audited before it is thrown. @throws Failure */
   async identify(caller: Caller, call: Timed, operation: string): Promise<void> {
     const failure = this.rejectionReason(caller);
     if (failure === undefined) return;
-    if (failure.reason === 'CREDENTIAL_FROZEN' && this.#mayLiftFreezes(caller, operation)) return;
-    throw await this.refuse(caller, call, operation, failure);
+    if (failure.reason !== 'CREDENTIAL_FROZEN' || !this.#isAdministratorLifting(caller, operation)) {
+      throw await this.refuse(caller, call, operation, failure);
+    }
+    // Without this exception, a freeze of the trust domain or of every administrator could never be lifted.
+    if (this.#areOtherAdministratorsFrozen(caller)) return;
+    throw await this.refuse(caller, call, operation, anotherMustLift());
   }
 
-  /** Without this exception, a freeze of the trust domain or of every administrator could never be lifted. */
-  #mayLiftFreezes({ identity: { spiffeId, credential } }: Caller, operation: string): boolean {
+  /** True if an administrator lists or lifts freezes, with a credential that no freeze marks as stolen. */
+  #isAdministratorLifting({ identity }: Caller, operation: string): boolean {
     if (operation !== 'Admin.Unfreeze' && operation !== 'Admin.ListFreezes') return false;
-    if (this.#options.administrators?.has(spiffeId.id) !== true) return false;
-    if (isOriginFrozen(this.#options.freezes, { spiffeId, credential })) return false;
-    if (checkCutOffs(this.#options.freezes, { spiffeId, credential }) !== undefined) return false;
-    return !this.#isFrozenItself(credential);
+    if (this.#options.administrators?.().includes(identity.spiffeId.id) !== true) return false;
+    if (isOriginFrozen(this.#options.freezes, identity)) return false;
+    if (checkCutOffs(this.#options.freezes, identity) !== undefined) return false;
+    return !this.#isFrozenItself(identity.credential);
+  }
+
+  /**
+   * Counts only freezes of names. After any other freeze an administrator can return with a new credential, and freezing
+   * one administrator's stolen key must not give power back to another who was frozen.
+   */
+  #areOtherAdministratorsFrozen({ identity: { spiffeId } }: Caller): boolean {
+    const administrators = this.#options.administrators?.() ?? [];
+    return administrators.every((id) => id === spiffeId.id || this.#isNameFrozen(parseSpiffeId(id)));
   }
 
   /** Audits the denial of an operation that uses no key, then returns the failure to send to the caller. */
@@ -171,6 +187,14 @@ export function credentialExpired(): Failure {
 
 export function credentialRevoked(why: string): Failure {
   return new Failure('CREDENTIAL_REVOKED', `your credential was revoked because ${why}: attest again`);
+}
+
+function anotherMustLift(): Failure {
+  return new Failure(
+    'CREDENTIAL_FROZEN',
+    "this identity is frozen: ask an administrator who is not. If none of them can connect, root on the broker's host can remove them from `administrators` in lastmile.yaml",
+    { because: 'frozen' },
+  );
 }
 
 function frozen(what: string, because: Cause = 'frozen'): Failure {

@@ -79,7 +79,7 @@ it('dates a certificate by its leaf, whatever authority comes with it', async ()
 
 it('lets no administrator lift a freeze with a certificate that is cut off', async () => {
   const { freezes, log: audit } = broker;
-  const validator = new CallerValidator({ freezes, clock: Date, audit, administrators: new Set([API]) });
+  const validator = new CallerValidator({ freezes, clock: Date, audit, administrators: () => [API] });
   const lift = async (at: number) =>
     validator.identify((await dated(at)).connected, callFor(), 'Admin.Unfreeze');
   await change('Freeze', API, { kind: 'workload' });

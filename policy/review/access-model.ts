@@ -39,7 +39,7 @@ export interface Identity {
 
 export interface RoleHolder extends Identity {
   readonly roles: readonly string[];
-  /** An administrator can lift freezes even while frozen. */
+  /** An administrator can still lift freezes while all administrators are frozen. */
   readonly isAdministrator: boolean;
   /** For an administrator, the approvers who have this ID among their names. */
   readonly alsoApprover: readonly string[];

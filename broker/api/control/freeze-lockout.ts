@@ -1,4 +1,4 @@
-/** Warns when a freeze hits an administrator, who can lift it, or locks out the last one. */
+/** Warns when a freeze hits an administrator, who may still be able to lift it, or locks out the last one. */
 
 import type { PolicySet } from '../../../policy/decision.ts';
 import { firstEntries, type LogQueries } from '../../audit/query/queries.ts';
@@ -33,10 +33,13 @@ export async function administratorWarning(
     return `the policy counts ${id} as a name of this approver. That ID is an administrator, and can lift this freeze. To remove the person, run ${lastmile`client remove ${name} --reason '…'`}`;
   }
   const remove = lastmile`client remove ${id} --reason '…'`;
+  if (row.kind === 'subject') {
+    return `${id} is an administrator, whom this freeze does not stop and who can lift it. To remove the person, run ${remove}`;
+  }
   if (row.kind === 'credential') {
     return `this credential is that of the administrator ${id}, who can lift the freeze with a certificate for any other key. To remove the person, run ${remove}`;
   }
-  return `${id} is an administrator, and can lift this freeze. To remove the person, run ${remove}; if their key was stolen, freeze the certificate as a credential`;
+  return `${id} is an administrator, and can lift this freeze while every administrator is frozen. To remove the person, run ${remove}; if their key was stolen, freeze the certificate as a credential`;
 }
 
 async function administratorBehind(

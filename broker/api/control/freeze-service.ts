@@ -50,7 +50,7 @@ const MEASUREMENT = /^(?:ek|pcr\d+|rtmr\d|mr\w+)$/;
 export function serveFreezes({ serve, change, position }: OperatorMethods, services: FreezeServices): void {
   /** Freezes before auditing, so the freeze takes effect even if it can be neither stored nor logged. */
   async function put(permission: Permission, row: FreezeRow) {
-    // Administrators can lift this freeze themselves, and the log does not otherwise name them.
+    // Administrators can lift this freeze if all of them are frozen, and the log does not otherwise name them.
     const role = row.kind === 'workload' && {
       isAdministrator: services.administrators().includes(row.subject),
     };

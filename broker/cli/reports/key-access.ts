@@ -51,7 +51,7 @@ export function marksOf(one: Identity | RoleHolder): string[] {
   const marks = isWildcard ? ['wildcard'] : [];
   if (frozen.length > 0) marks.push(frozen.includes('workload') ? 'frozen' : 'trust domain frozen');
   if (frozen.length > 0 && 'isAdministrator' in one && one.isAdministrator) {
-    marks.push('can still lift freezes');
+    marks.push('can lift freezes if all administrators are frozen');
   }
   if ('alsoApprover' in one && one.alsoApprover.length > 0) {
     marks.push(`also the approver ${one.alsoApprover.join(', ')}`);

@@ -104,7 +104,7 @@ function officeClauses({ roles, isAdministrator, isApprover, votes }: Powers): s
   const office = isApprover ? 'is both an administrator and an approver' : 'is an administrator';
   const ids = someOf(seats.map(({ identity }) => identity));
   const marks = seats.some(({ isOwn }) => isOwn) ? [] : [`through ${ids}, under alsoRequestsAs`];
-  if (!seats.some(isOpen)) marks.push('frozen, but can still lift freezes');
+  if (!seats.some(isOpen)) marks.push('frozen, but can lift freezes if all administrators are');
   return [withMarks(office, marks)];
 }
 
@@ -197,7 +197,7 @@ function roleText(held: HeldRole, most: number): string {
   if (role === ADMINISTRATORS_ROLE) {
     const power = isOpen(held)
       ? 'can call every Admin and Audit method'
-      : 'frozen, but can still lift freezes';
+      : 'frozen, but can lift freezes if all administrators are';
     return `${head}: ${power}`;
   }
   const power = tenant === '' ? `can call ${someOf(methods, most * 2)}` : `owns the tenant ${tenant}`;

@@ -94,7 +94,7 @@ export function unfrozenWithKey(
   return keys.filter((key) => !freezes.has(`credential ${key}`)).map((key) => ({ digest: name, key }));
 }
 
-/** An administrator can lift the freeze of their own name. Undefined if the log does not show the role. */
+/** An administrator can lift their own freeze once all are frozen. Undefined if the log does not show the role. */
 export async function isAdministrator(snapshot: LogSnapshot, workload: string): Promise<boolean | undefined> {
   const freezes = await snapshot.everywhere([{ kind: 'freeze', decision: 'allow' }]);
   const own = freezes

@@ -65,7 +65,7 @@ const validator = (certificateStatus = ca.certificates.status) =>
     freezes: ca.freezes,
     clock: Date,
     audit: ca.log,
-    administrators: new Set([OTHER]),
+    administrators: () => [OTHER],
     certificateStatus,
   });
 const reasonFor = (caller, status?) => validator(status).rejectionReason(caller)?.reason;

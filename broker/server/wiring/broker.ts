@@ -448,7 +448,7 @@ async function openKeyUse(
     onIssued: (certificate) => certificates().issued(certificate),
     policy: () => policy.current,
     isPolicySuperseded: () => policy.isSuperseded,
-    administrators: { has: (id) => configuration.current.administrators.includes(id) },
+    administrators: () => configuration.current.administrators,
     catalog,
     keyPools: new KeyPools({ store, catalog, keys, freezes, cluster }),
     typedKeys: services.typedKeys,

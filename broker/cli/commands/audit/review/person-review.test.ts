@@ -160,7 +160,9 @@ describe('the review of a person', () => {
     const { frozen, rules } = await json('audit access-review --person ann');
     expect(frozen.map(({ subject }) => subject)).toEqual([ROOT, id('ci/nightly'), 'github:actor_id=7']);
     expect(rules.map(({ usableKeys }) => usableKeys)).toEqual([[], ['release/code']]);
-    expect(await review('ann')).toMatch(/frozen, but can still lift freezes.*single vote/);
+    expect(await review('ann')).toMatch(
+      /frozen, but can lift freezes if all administrators are.*single vote/,
+    );
   });
 
   it.each([

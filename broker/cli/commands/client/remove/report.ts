@@ -66,7 +66,9 @@ function lines(texts: readonly string[]): string {
 function administratorLine({ name, outcome, stillAdministrator }: RemovalReport): string[] {
   if (stillAdministrator.length === 0) return [];
   const is = outcome === 'planned' ? 'would still be' : 'is still';
-  return [`${name} ${is} an administrator (${stillAdministrator.join(', ')}), and can lift any freeze.`];
+  return [
+    `${name} ${is} an administrator (${stillAdministrator.join(', ')}), and can lift any freeze if all administrators are frozen.`,
+  ];
 }
 
 function outcomeLine({ name, outcome, changed, left }: RemovalReport): string {
