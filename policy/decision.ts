@@ -329,6 +329,11 @@ export interface PolicySet extends ApprovalPolicy {
    * dry run does not count.
    */
   worksFrom(spiffeId: string, address: string, now: number): boolean;
+  /**
+   * False if `rule`, or a deny rule, refuses this caller whatever it sends and whenever it calls: for its evidence, its
+   * claims or its address. Of `decisionInputs`, only those count.
+   */
+  admitsCaller(query: KeyUseQuery, rule: string): boolean;
   decideMethod(query: MethodQuery): MethodDecision;
   /** With `subject`, returns those that both may perform. `GetPublicKey` and `ListKeys` must hide a key with none. */
   usableOperations(spiffeId: string, key: string, subject?: string): readonly Operation[];

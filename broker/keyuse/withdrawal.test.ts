@@ -19,6 +19,7 @@ function serve(caller, act, isInWrongNetwork = false) {
     { get: async () => view, list: async (isVisible) => (isVisible(act) ? [view] : []), withdraw },
     { identify, refuse: async (_caller, _call, _method, failure) => failure },
     () => isInWrongNetwork,
+    () => () => true,
   );
   async function call(method: string, request = {}) {
     const payload = codec(`lastmile.v1.${method}Request`).encode(request);

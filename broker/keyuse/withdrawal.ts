@@ -1,6 +1,9 @@
-/** Decides whose approval requests a caller may list and withdraw. */
+/** Decides whose approval requests a caller may read and withdraw. */
 
 import { hash } from 'node:crypto';
+import type { PolicySet } from '../../policy/decision.ts';
+import { hostOfPeer } from '../../policy/names/peer-address.ts';
+import type { Operation } from '../../policy/operations.ts';
 import type { Actor } from '../approvals/audit/approval-entries.ts';
 import type { ApprovalRequest } from '../approvals/request/approval-request.ts';
 import { bindClaims, boundNames, claimSetsOf } from '../approvals/request/verified-claims.ts';
@@ -12,6 +15,37 @@ import { auditedAttestation } from '../identity/origin.ts';
 
 /** GitLab's and GitHub's ids of a job. They separate jobs that share a key. */
 const JOB_CLAIMS = ['job_id', 'check_run_id'];
+
+/** The members that an approval request and the audit entry of its use have in common. */
+type RuledUse = { readonly [name in 'rule' | 'key' | 'operation' | 'algorithm']?: string | undefined };
+
+/** True if the rule of an approval request, or of its use, admits the caller. */
+export type IsAdmitted = (use: RuledUse) => boolean;
+export type Admission = (caller: Caller) => IsAdmitted;
+
+/** A pull request's job has the SPIFFE ID of the release job. Only the rule tells them apart, even without `bind`. */
+export function admissionUnder(policy: () => PolicySet, clock: { now(): number }): Admission {
+  return (caller) => {
+    const spiffeId = caller.identity.spiffeId.id;
+    const decisionInputs = {
+      ...identityFacts(caller),
+      peerAddress: hostOfPeer(caller.peer),
+      now: clock.now(),
+      clockDoubtMs: 0,
+      bytes: 0,
+      content: 'none',
+      version: 0,
+    } as const;
+    const verdicts = new Map<string, boolean>();
+    return ({ rule = '', key = '', operation = '', algorithm = '' }) =>
+      verdicts.getOrInsertComputed(JSON.stringify([rule, key, operation, algorithm]), () =>
+        policy().admitsCaller(
+          { spiffeId, key, operation: operation as Operation, algorithm, decisionInputs },
+          rule,
+        ),
+      );
+  };
+}
 
 /** All runs of a pipeline share a SPIFFE ID, so a bound request also needs its claims. */
 export function isRequester(caller: Caller, { requester, onBehalfOf, bound }: ApprovalRequest): boolean {

@@ -24,7 +24,7 @@ function unlessPath(node: ASTNode): Path[] {
 }
 
 /** Returns the names in `a.b["c"]`, or undefined for any other kind of expression. */
-function pathOf(node: ASTNode): Path | undefined {
+export function pathOf(node: ASTNode): Path | undefined {
   if (node.op === 'id') return [node.args];
   if (node.op === '.') return extended(node.args[0], node.args[1]);
   if (node.op === '[]' && node.args[1].op === 'value') {

@@ -29,6 +29,7 @@ import { DEFAULT_WEIGHT } from '../schema/schema.ts';
 import { roleMethodMatches } from '../schema/vocabulary.ts';
 import { PolicyError } from '../source/source-issue.ts';
 import { EvaluationContext } from '../terms/evaluation-context.ts';
+import { admitsCaller } from './admission.ts';
 import { authorityOf } from './authority.ts';
 import { budgetsOfRules } from './budgets.ts';
 import {
@@ -293,6 +294,13 @@ class CompiledPolicy implements PolicySet {
     const ids = subject === undefined ? [query.spiffeId] : [query.spiffeId, subject];
     const rules = ids.flatMap((id) => this.#pair(id, query.key)?.rules ?? []);
     return this.#otherAddresses.wouldAllow(query, rules, (moved) => this.decide(moved));
+  }
+
+  admitsCaller(query: KeyUseQuery, rule: string): boolean {
+    return [query, subjectQuery(query) ?? []].flat().every((asked) => {
+      const rules = this.#pair(asked.spiffeId, asked.key)?.rules ?? [];
+      return admitsCaller(rules, rule, new EvaluationContext(asked, this.maxClockDoubtMs));
+    });
   }
 
   worksFrom(spiffeId: string, address: string, now: number): boolean {

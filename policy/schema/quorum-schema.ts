@@ -178,7 +178,7 @@ export const quorum = z
       )
       .optional()
       .describe(
-        'Recorded claims of the requester, such as `[repository, ref, sha, run_id]`. Approvers sign their values, and only requests with the same values can use the approval. `none` lets any CI run use a standing grant.',
+        'Recorded claims of the requester, such as `[repository, ref, sha, run_id]`. Approvers sign their values, and only requests with the same values can use the approval. `none` lets any CI run use the approval.',
       ),
     emergency: z
       .boolean()

@@ -3,17 +3,23 @@ import { API, callerOf, callFor, OTHER } from '../../../test/fakes/key-use/key-u
 import { codec } from '../../proto/codec.ts';
 import { approvalsHandlers } from './approvals-service.ts';
 
-function serve({ methods = [], approver = undefined, view = { act: { requester: API } } }) {
+function serve({
+  methods = [],
+  approver = undefined,
+  view = { act: { requester: API } },
+  isAdmitted = true,
+}) {
   const approvals = {
     approverOf: () => approver,
     cursor: async () => 0,
-    get: async () => view,
+    get: async (_id, who) => (who.approver ?? who.spiffeId) && view,
     history: vi.fn(async () => ({ views: [], isComplete: true })),
     withdraw: vi.fn().mockRejectedValue(new Error('reached the store')),
   };
   const handlers = approvalsHandlers({
     approvals,
     callerValidator: { identify: vi.fn() },
+    admission: () => () => isAdmitted,
     audit: { appendRefusal: vi.fn() },
     decideMethod: ({ method }) => ({ effect: methods.includes(method) ? 'allow' : 'deny' }),
   });
@@ -33,6 +39,15 @@ it("withdrawing another's request needs Approvals.Withdraw, even for an approver
   );
   await expect(serve({}).call('Withdraw', API)).rejects.toThrow('reached the store');
 });
+
+it.each(['Get', 'Withdraw'])(
+  'denies %s to a requester whom the rule denies, and to another run',
+  async (method) => {
+    await expect(serve({ isAdmitted: false }).call(method, API)).rejects.toMatchObject(DENIED);
+    const view = { act: { requester: API, bound: { run_id: '42' } } };
+    await expect(serve({ view }).call(method, API)).rejects.toMatchObject(DENIED);
+  },
+);
 
 it("listing everyone's requests needs Approvals.List", async () => {
   await expect(serve({}).call('List', OTHER, ALL)).rejects.toMatchObject(DENIED);

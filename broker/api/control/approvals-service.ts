@@ -11,7 +11,7 @@ import { Failure } from '../../common/errors/failure.ts';
 import type { Caller } from '../../identity/caller.ts';
 import type { CallerValidator } from '../../identity/caller-validator.ts';
 import type { Call } from '../../keyuse/idempotency/call.ts';
-import { actorOf, isRequester } from '../../keyuse/withdrawal.ts';
+import { type Admission, actorOf, isRequester } from '../../keyuse/withdrawal.ts';
 import type { ApproveRequest__Output } from '../../proto/gen/lastmile/v1/ApproveRequest.ts';
 import type { OnlyFieldsOf, RequestOf, ResponseOf } from '../../proto/message-types.ts';
 import type { ApprovalsMethod } from '../../proto/methods.ts';
@@ -22,6 +22,7 @@ import { roleAdditions } from './role-additions.ts';
 interface ApprovalsServices {
   readonly approvals: ApprovalService;
   readonly callerValidator: Pick<CallerValidator, 'identify'>;
+  readonly admission: Admission;
   readonly decideMethod: (query: { spiffeId: string; method: string }) => MethodDecision;
   readonly audit: {
     readonly origin: string;
@@ -62,6 +63,13 @@ export function approvalsHandlers(services: ApprovalsServices): ReadonlyMap<stri
 
   function hasRole(caller: Caller, name: ApprovalsMethod): boolean {
     return decide(caller, name).effect !== 'deny';
+  }
+
+  /** Returns the request if the caller made it, and its rule admits the caller. */
+  async function ownRequest(caller: Caller, id: string): Promise<ApprovalView | undefined> {
+    const view = await approvals.get(id, actorOf(caller));
+    if (view === undefined || !isRequester(caller, view.act)) return undefined;
+    return services.admission(caller)(view.act) ? view : undefined;
   }
 
   async function denied(caller: Caller, name: ApprovalsMethod): Promise<Failure> {
@@ -107,9 +115,8 @@ export function approvalsHandlers(services: ApprovalsServices): ReadonlyMap<stri
   });
 
   serve('Get', async ({ id }, caller) => {
-    const { spiffeId } = actorOf(caller);
-    const approver = approvals.approverOf(spiffeId);
-    const view = await approvals.get(id, { approver, spiffeId });
+    const approver = approvals.approverOf(caller.identity.spiffeId.id);
+    const view = (await approvals.get(id, { approver })) ?? (await ownRequest(caller, id));
     if (view !== undefined) return { approval: wireApproval(view) };
     if (approver === undefined) throw await denied(caller, 'Get');
     throw new Failure('REQUEST_INVALID', NOT_FOUND);
@@ -138,8 +145,7 @@ export function approvalsHandlers(services: ApprovalsServices): ReadonlyMap<stri
 
   serve('Withdraw', async ({ id }, caller) => {
     const by = actorOf(caller);
-    const view = await approvals.get(id, by);
-    const isOperator = view === undefined || !isRequester(caller, view.act);
+    const isOperator = (await ownRequest(caller, id)) === undefined;
     if (isOperator && !hasRole(caller, 'Withdraw')) throw await denied(caller, 'Withdraw');
     return { approval: wireApproval(await approvals.withdraw(id, by, isOperator)) };
   });

@@ -270,12 +270,18 @@ function allow(operations: string[], terms?: object, workload?: string): void {
 
 async function send(method: KeyUseMethod, request: object) {
   const { keyUse, approvals, log: audit } = broker;
-  const { callerValidator } = keyUse;
+  const { callerValidator, admission } = keyUse;
   const profileOf = (id: string) => broker.policy.certificateProfile(id);
   const handlers = {
     ...keyUseHandlers(keyUse, receipts, { profileOf, notBeforeOf: () => 'none', now: Date.now }),
-    ...ownApprovalHandlers(approvals, callerValidator, () => false),
-    GetTrail: ownTrailHandler({ callerValidator, audit, exported: () => trail.log, verifierKeys: () => [] }),
+    ...ownApprovalHandlers(approvals, callerValidator, () => false, admission),
+    GetTrail: ownTrailHandler({
+      callerValidator,
+      admission,
+      audit,
+      exported: () => trail.log,
+      verifierKeys: () => [],
+    }),
     SignStream: (caller, call, payload) =>
       handlers.signStream(
         caller,

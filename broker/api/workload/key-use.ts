@@ -30,6 +30,7 @@ import { authoriseRetry } from '../../keyuse/steps/repeat.ts';
 import { useKey } from '../../keyuse/steps/use-key.ts';
 import { SuccessorWait } from '../../keyuse/successor-wait.ts';
 import { TokenRegionFilter } from '../../keyuse/token-region-filter.ts';
+import { type Admission, admissionUnder } from '../../keyuse/withdrawal.ts';
 import { type IdempotentRunner, idempotentRunners } from './idempotent.ts';
 
 export interface KeyUseOptions
@@ -51,6 +52,7 @@ export interface KeyUseOptions
 
 export class KeyUse {
   readonly callerValidator: CallerValidator;
+  readonly admission: Admission;
   readonly needsOrigin: KeyUseOptions['needsOrigin'];
   readonly signing: Signing;
   readonly typedSigning: TypedSigning;
@@ -72,6 +74,7 @@ export class KeyUse {
   constructor(options: KeyUseOptions) {
     const { clock, policy, requests, enforcer, verifier } = options;
     this.callerValidator = new CallerValidator(options);
+    this.admission = admissionUnder(policy, clock);
     this.needsOrigin = options.needsOrigin;
     const steps = stepParts({ ...options, callerValidator: this.callerValidator });
     const parts = operationParts(steps);

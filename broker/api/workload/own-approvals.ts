@@ -5,7 +5,7 @@ import type { ApprovalView } from '../../approvals/views/approval-view.ts';
 import { Failure } from '../../common/errors/failure.ts';
 import type { Caller } from '../../identity/caller.ts';
 import type { CallerValidator } from '../../identity/caller-validator.ts';
-import { actorOf, isRequester, jobOf } from '../../keyuse/withdrawal.ts';
+import { type Admission, actorOf, isRequester, jobOf } from '../../keyuse/withdrawal.ts';
 import { MAX_OWN_APPROVALS } from '../../proto/list-limits.ts';
 import type { KeyUseHandlers } from '../wire/handler.ts';
 import { methodCodec } from '../wire/messages.ts';
@@ -18,6 +18,7 @@ export function ownApprovalHandlers(
   approvals: ApprovalService,
   callerValidator: Pick<CallerValidator, 'identify' | 'refuse'>,
   stopsAtAddress: (caller: Caller, operation: string) => boolean,
+  admission: Admission,
 ): Pick<KeyUseHandlers, 'ListOwnApprovals' | 'WithdrawOwnApproval'> {
   const listCodec = methodCodec('KeyUse', 'ListOwnApprovals');
   const withdrawCodec = methodCodec('KeyUse', 'WithdrawOwnApproval');
@@ -25,7 +26,10 @@ export function ownApprovalHandlers(
     ListOwnApprovals: async (caller, call, payload) => {
       listCodec.decode(payload);
       await callerValidator.identify(caller, call, 'Approvals.List');
-      const views = await approvals.list((act) => isRequester(caller, act), { limit: MAX_OWN_APPROVALS });
+      const isAdmitted = admission(caller);
+      const views = await approvals.list((act) => isRequester(caller, act) && isAdmitted(act), {
+        limit: MAX_OWN_APPROVALS,
+      });
       // The caller may have been frozen meanwhile.
       await callerValidator.identify(caller, call, 'Approvals.List');
       return listCodec.encode({ approvals: views.map(summaryOf) });
@@ -42,6 +46,7 @@ export function ownApprovalHandlers(
       if (view === undefined || !isRequester(caller, view.act)) throw await deny(NOT_YOURS);
       // A thief could otherwise cancel each request of the original.
       if (stopsAtAddress(caller, 'Approvals.Withdraw')) throw await deny(WRONG_NETWORK);
+      if (!admission(caller)(view.act)) throw await deny(NOT_YOURS);
       const isOpen = view.state === 'open' || view.state === 'approved';
       if (!isOpen) return withdrawCodec.encode({ approval: summaryOf(view) });
       if (unlessNeeded && !(await approvals.leave(id, jobOf(caller))))

@@ -1,6 +1,7 @@
 /** Decides which audit entries and attachments a workload may read without a role. */
 
 import { OPERATIONS } from '../../approvals/audit/approval-entries.ts';
+import { citedApproval } from '../../approvals/audit/used-approval.ts';
 import type { EntryDraft } from '../../audit/entry/entry.ts';
 import { type AttachmentSources, readEvidence, unlessGone } from '../../audit/export/attachments.ts';
 import type { Disclosure } from '../../audit/export/page-writer.ts';
@@ -8,6 +9,7 @@ import { membersOf } from '../../audit/tlog/bundle/references.ts';
 import { isKeyUse } from '../../audit/tlog/heads/last-use.ts';
 import type { Caller } from '../../identity/caller.ts';
 import { actsFor } from '../../identity/caller-facts.ts';
+import type { IsAdmitted } from '../../keyuse/withdrawal.ts';
 
 export const TRAIL_OPERATION = 'get-trail';
 
@@ -21,16 +23,26 @@ function isShownTo(entry: EntryDraft, { identity }: Caller): boolean {
 }
 
 /** Pass `attachment` only the references of a shown entry. Policies and runtime manifests describe others too. */
-export function ownDisclosure(caller: Caller, sources: AttachmentSources): Disclosure {
+export function ownDisclosure(
+  caller: Caller,
+  isAdmitted: IsAdmitted,
+  sources: AttachmentSources,
+): Disclosure {
   const isOwn = ({ subject }: EntryDraft): boolean => subject === caller.identity.spiffeId.id;
   return {
-    isShown: (entry) => isShownTo(entry, caller),
+    isShown: (entry) => isShownTo(entry, caller) && !hidesApproval(entry, isAdmitted),
     async attachment({ what, name }, signal) {
       if (what === 'approval') return await unlessGone(sources.reader.getEntry(Number(name)));
       if (what === 'evidence') return await unlessGone(readEvidence(sources, name, isOwn, signal));
       return undefined;
     },
   };
+}
+
+/** True for an approval request, or a use of one, under a rule that denies the caller. */
+export function hidesApproval(entry: EntryDraft, isAdmitted: IsAdmitted): boolean {
+  if (isApprovalRequest(entry)) return !isAdmitted(membersOf(entry.detail?.['act']));
+  return citedApproval(entry) !== undefined && !isAdmitted(entry);
 }
 
 function isApprovalRequest({ kind, operation }: EntryDraft): boolean {

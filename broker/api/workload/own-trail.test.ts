@@ -18,6 +18,7 @@ beforeEach(async () => {
   const { log } = fixture;
   handler = ownTrailHandler({
     callerValidator: { identify: async () => undefined },
+    admission: () => () => true,
     audit: log,
     exported: () => log,
     verifierKeys: () => [],

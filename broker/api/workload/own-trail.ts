@@ -6,6 +6,7 @@ import { Failure } from '../../common/errors/failure.ts';
 import { callerFields } from '../../identity/caller-facts.ts';
 import type { CallerValidator } from '../../identity/caller-validator.ts';
 import { throttle } from '../../keyuse/enforcement/rate-limits/throttle.ts';
+import type { Admission } from '../../keyuse/withdrawal.ts';
 import type { Handler } from '../wire/handler.ts';
 import { methodCodec } from '../wire/messages.ts';
 import { parseTrailRequest, type TrailSource, trailPage, trailReadDetail } from '../wire/trail-page.ts';
@@ -13,6 +14,7 @@ import { ownDisclosure, TRAIL_OPERATION } from './own-entries.ts';
 
 interface OwnTrailOptions extends TrailSource {
   readonly callerValidator: Pick<CallerValidator, 'identify'>;
+  readonly admission: Admission;
   readonly audit: Pick<AuditLog, 'append'>;
   readonly evidence: Pick<EvidenceStore, 'read'>;
   /** Monotonic clock, in milliseconds. */
@@ -56,7 +58,7 @@ export function ownTrailHandler(options: OwnTrailOptions): Handler {
       };
       await audit.append(read);
       const disclosure = {
-        ...ownDisclosure(caller, { reader: options.exported().reader, evidence }),
+        ...ownDisclosure(caller, options.admission(caller), { reader: options.exported().reader, evidence }),
         closingEntry: { ...read, detail: { ...read.detail, closing: true } },
       };
       const page = await trailPage(options, query, disclosure, call);

@@ -13,6 +13,7 @@ import { actsFor } from '../../identity/caller-facts.ts';
 import type { Handler } from '../wire/handler.ts';
 import { methodCodec } from '../wire/messages.ts';
 import type { KeyUse } from './key-use.ts';
+import { hidesApproval } from './own-entries.ts';
 
 export interface ReceiptSource {
   readonly origin: string;
@@ -44,7 +45,10 @@ export function receiptSource(reader: LogReader, evidence: Pick<EvidenceStore, '
   };
 }
 
-export function receiptHandler(keyUse: Pick<KeyUse, 'callerValidator'>, source: ReceiptSource): Handler {
+export function receiptHandler(
+  keyUse: Pick<KeyUse, 'callerValidator' | 'admission'>,
+  source: ReceiptSource,
+): Handler {
   const codec = methodCodec('KeyUse', 'GetReceipt');
   return async (caller, call, payload) => {
     const { callerValidator } = keyUse;
@@ -61,7 +65,7 @@ export function receiptHandler(keyUse: Pick<KeyUse, 'callerValidator'>, source: 
     const use = entry && ownUse(entry, caller);
     // Another workload's entry must look like a missing one. A denial's entry is withheld because it reveals more
     // than the error did.
-    if (entry === undefined || use === undefined) {
+    if (entry === undefined || use === undefined || hidesApproval(use, keyUse.admission(caller))) {
       throw await callerValidator.refuse(caller, call, RECEIPT_OPERATION, denied());
     }
     const receipt = await signedReceipt(source, leafIndex);

@@ -32,17 +32,17 @@ function workloadHandlers(parts: BrokerComponents, trails: TrailSource): KeyUseH
   const { policy, keyUse, approvals, enforcement } = parts;
   const { audit } = parts.signedLog;
   const { evidence } = parts.attesting;
-  const { callerValidator } = keyUse;
+  const { callerValidator, admission } = keyUse;
   const checks = { callerValidator, stopsAtAddress: addressCheck(parts) };
   const handlers = keyUseHandlers(keyUse, receiptSource(audit.reader, evidence), {
     profileOf: (id) => policy.current.certificateProfile(id),
     notBeforeOf: (...asked) => policy.current.jwtNotBefore(...asked),
     now: () => enforcement.clock.now(),
   });
-  const trail = ownTrailHandler({ ...trails, callerValidator, audit, evidence });
+  const trail = ownTrailHandler({ ...trails, callerValidator, admission, audit, evidence });
   return {
     ...handlers,
-    ...ownApprovalHandlers(approvals, callerValidator, checks.stopsAtAddress),
+    ...ownApprovalHandlers(approvals, callerValidator, checks.stopsAtAddress, admission),
     GetReceipt: onlyFromOwnNetwork(checks, RECEIPT_OPERATION, handlers.GetReceipt),
     GetTrail: onlyFromOwnNetwork(checks, TRAIL_OPERATION, trail),
   };
@@ -74,6 +74,7 @@ export function createRouter(
     approvalLink: parts.pagesAndEgress.approvalLink,
     operators: new Map([
       ...approvalsHandlers({
+        admission: keyUse.admission,
         approvals,
         callerValidator: keyUse.callerValidator,
         decideMethod: (query) => policy.current.decideMethod(query),

@@ -18,6 +18,7 @@ export async function ownTrail(
 ): Promise<Buffer> {
   const handler = ownTrailHandler({
     callerValidator: { identify: async () => undefined },
+    admission: () => () => true,
     audit: log,
     evidence: { read: async ({ credential }) => kept.get(credential) },
     exported: () => log,
