@@ -35,7 +35,7 @@ function quorumGaps(quorum: Quorum, inputs: DecisionInputs | undefined): readonl
 }
 
 /** Operations that cannot have a quorum: they neither sign nor decrypt, and some do not use the token. */
-const WITHOUT_APPROVAL = operationsReturning('verdict', 'random', 'claim');
+export const WITHOUT_APPROVAL: ReadonlySet<string> = operationsReturning('verdict', 'random', 'claim');
 
 function loadQuorum(
   rule: RuleDocument,

@@ -144,7 +144,10 @@ describe('`workload add` and `workload remove` with a certificate identity', () 
     ['a --key a/b --allow sign --kubernetes a/b', '--issuer is required'],
     ['a --key a/b --allow sign --ref refs/heads/main', '--ref'],
     ['a --key a/b --allow sign --ca-dir nowhere', 'there is no CA'],
-    ['a --key a/b --allow sign --spiffe-id spiffe://example.org/human/operator', 'the policy is invalid'],
+    [
+      'a --key a/b --allow sign --spiffe-id spiffe://example.org/human/operator',
+      'would make the policy invalid',
+    ],
     [`orders --key a/b --allow sign ${GITHUB}`, 'belongs to spiffe://example.org/workload/orders'],
   ])('rejects `workload add %s` and leaves the policy and configuration unchanged', (line, message) =>
     refuse(`workload add ${line}`, message),

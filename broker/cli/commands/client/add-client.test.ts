@@ -12,7 +12,8 @@ import {
   rmSync,
   writeFileSync,
 } from 'node:fs';
-import { afterAll, beforeEach, expect, it, onTestFinished } from 'vitest';
+import { afterAll, beforeEach, describe, expect, it, onTestFinished } from 'vitest';
+import { stringify } from 'yaml';
 import { CommandLine } from '../../../../test/fakes/commands/command-line.ts';
 import { SMALLEST_CONFIG } from '../../../../test/fakes/instance/smallest-config.ts';
 import { policyHash } from '../../../server/policy/history.ts';
@@ -163,7 +164,7 @@ it("does not give a namesake another person's identity", async () => {
 
 it.each(['viewers', 'administrators'])('does not add a workload to %s', async (role) => {
   activate({ rules: [{ id: 'a', workloads: [ERIN], keys: ['a/b'], operations: ['sign'] }] });
-  expect((await add(`--role ${role} --dry-run`)).err).toContain('the policy is invalid');
+  expect((await add(`--role ${role} --dry-run`)).err).toContain('would make the policy invalid');
 });
 
 it("does not activate someone else's edits of the configuration", async () => {
@@ -233,4 +234,102 @@ it('works with profiles of PEM text, and neither prints nor passes on their keys
   }
   writeFileSync(at('client/erin.json'), JSON.stringify({ ...erin, certificate: 'new.pem', key: 'hunter2' }));
   expect((await add('--role viewers')).err).toContain('erin.json: key: names no file');
+});
+
+describe('--group', () => {
+  const sshKey = (name: string) => {
+    execFileSync('ssh-keygen', ['-q', '-t', 'ed25519', '-N', '', '-f', cli.path(name)]);
+    const publicKey = readFileSync(cli.path(`${name}.pub`), 'utf8')
+      .split(' ', 2)
+      .join(' ');
+    return { method: 'sshsig', publicKey };
+  };
+  const ssh = sshKey('ssh');
+  const other = sshKey('other-ssh');
+  const approver = { id: 'erin', spiffeId: ERIN, keys: [ssh] };
+  const policy = () => JSON.parse(read('policy.yaml'));
+  const cose = Buffer.concat([Buffer.from('a4010103272006215820', 'hex'), Buffer.alloc(32, 7)]);
+  const passkey = { method: 'webauthn', credentialId: 'AAAA', publicKey: cose.toString('base64url') };
+  const writeEntry = (spiffeId: string) =>
+    writeFileSync(
+      cli.path('entry.yaml'),
+      stringify({ approvers: [{ id: 'erin', spiffeId, keys: [passkey] }] }),
+    );
+
+  it('enrols an approver with a profile and a role in one change, and changes nothing when repeated', async () => {
+    const flags = '--group security --group release --role viewers --ssh-key ssh.pub --json';
+    expect(await add(flags)).toMatchObject({ code: 0 });
+    expect(policy()).toMatchObject({
+      approvers: [approver],
+      groups: { security: ['erin'], release: ['erin'] },
+      roles: [{ members: [`${ERIN}-2`, ERIN] }],
+    });
+    expect(JSON.parse(read('client/erin.json')).spiffeId).toBe(ERIN);
+    activate(policy());
+    expect(JSON.parse((await add(flags)).out).changed).toBe(false);
+  });
+
+  it('enrols a person who has a profile', async () => {
+    await add(`--role viewers --spiffe-id ${ERIN}-3`);
+    activate(policy());
+    expect(await run('client add erin --group security --ssh-key ssh.pub')).toMatchObject({ code: 0 });
+    expect(policy().approvers).toEqual([{ ...approver, spiffeId: `${ERIN}-3` }]);
+  });
+
+  it('adds an approver to a further group under their own id, and issues no certificate', async () => {
+    activate({ approvers: [{ ...approver, id: 'a1' }], groups: { security: ['a1'] } });
+    expect(await add('--group release')).toMatchObject({ code: 0 });
+    expect(policy().groups).toEqual({ security: ['a1'], release: ['a1'] });
+    expect(existsSync(at('client/erin.pem'))).toBe(false);
+  });
+
+  it("adds the entry of /enrol as a further key, if it is that person's", async () => {
+    activate({ approvers: [approver], groups: { security: ['erin'] } });
+    writeEntry(`${ERIN}-2`);
+    expect((await add('--group security --passkey entry.yaml')).err).toContain(`not for ${ERIN}`);
+    writeEntry('FILL-IN');
+    expect(await add('--group security --passkey entry.yaml')).toMatchObject({ code: 0 });
+    expect(policy().approvers).toEqual([{ ...approver, keys: [ssh, passkey] }]);
+  });
+
+  it('takes a key for JWS votes in PEM', async () => {
+    const key = createPublicKey(readFileSync(cli.path('erin.key')));
+    writeFileSync(cli.path('erin.pub'), key.export({ type: 'spki', format: 'pem' }));
+    await add('--group security --jws-key erin.pub');
+    expect(JSON.parse(policy().approvers[0].keys[0].publicKey)).toEqual(key.export({ format: 'jwk' }));
+  });
+
+  it.each([
+    ['--ssh-key ssh', 'ssh is a private key'],
+    ['--jws-key erin.key', 'erin.key is a private key'],
+    ['--ssh-key erin.csr', 'the key in erin.csr must be one line'],
+    ['--ssh-key passphrase', 'the key in passphrase'],
+    ['--jws-key ssh.pub', 'neither a JWK nor a public key'],
+    ['--passkey ssh.pub', 'not the entry that the page /enrol printed'],
+    ['--ssh-key ssh.pub --passkey ssh.pub', 'cannot be used with'],
+    ['--group a,b', 'one name'],
+    ['--dry-run', 'needs a key to vote with'],
+  ])('refuses %s', async (flags, message) => {
+    expect(await add(`--group security ${flags}`)).toMatchObject({
+      code: 2,
+      err: expect.stringContaining(message),
+    });
+    expect(existsSync(at('client/erin.pem'))).toBe(false);
+  });
+
+  it('refuses a key without a group', async () => {
+    expect((await add('--role viewers --ssh-key ssh.pub')).err).toContain('--group is not set');
+  });
+
+  it.each([
+    [{ keys: [other] }, 'has another sshsig key'],
+    [{ spiffeId: `${ERIN}-3` }, `add --spiffe-id ${ERIN}-3`],
+    [{ spiffeId: undefined }, 'their `spiffeId` is none'],
+    [{ id: 'sam', spiffeId: `${ERIN}-3` }, 'would count the same person twice'],
+  ])('changes nothing beside an approver with %j', async (difference, message) => {
+    activate({ approvers: [{ ...approver, ...difference }] });
+    const { code, err } = await add(`--group security --ssh-key ssh.pub --spiffe-id ${ERIN}`);
+    expect([code, err]).toEqual([1, expect.stringContaining(message)]);
+    expect(existsSync(at('client/erin.pem'))).toBe(false);
+  });
 });

@@ -1,8 +1,9 @@
-/** Implements `lastmile client add`. Each step is idempotent, and the role that grants access comes last. */
+/** Implements `lastmile client add`. Each step is idempotent, and the role or group that grants access comes last. */
 
 import { existsSync } from 'node:fs';
 import { join, resolve } from 'node:path';
 import { spiffeIdOrUndefined } from '../../../../policy/rule/scope.ts';
+import { setYamlValue } from '../../../../policy/source/edit.ts';
 import type { ControlClient } from '../../../client/control-client.ts';
 import { profileNames } from '../../../client/profile/profile-file.ts';
 import { lastmileLine } from '../../../common/command-hint.ts';
@@ -22,6 +23,7 @@ import { writeFiles } from '../../shared/write-files.ts';
 import { withAdministrator } from '../ca/authority/ca-connection.ts';
 import { isIdentityFrozen } from '../ca/authority/eligibility.ts';
 import { clientIdentityFiles, readCertificate, spiffeIdIn } from '../ca/authority/identity-files.ts';
+import { caFiles } from '../ca/authority/own-ca.ts';
 import { proposalText } from '../policy/policy-versions.ts';
 import {
   bundleField,
@@ -37,7 +39,9 @@ import {
 import { clientAddresses, operatorSettings } from '../workload/connection-settings.ts';
 import { type ClientFlags, DRY_RUN_TEXT } from '../workload/flags.ts';
 import { readableFreezes, refuseFrozenKey, suppliedKey } from '../workload/frozen-key.ts';
-import { type Instance, openInstance } from '../workload/instance.ts';
+import { type Instance, openInstance, type PolicyChange, planPolicy } from '../workload/instance.ts';
+import { type GivenKey, readGivenKey } from './approver-key-file.ts';
+import { type Addition, planEnrolment } from './enrolment.ts';
 import { BACKUPS_ROLE, existingAccess, planRoleGrant } from './role-grant.ts';
 
 const BOOTSTRAP_BUNDLE = 'svid/svid_bundle.pem';
@@ -48,18 +52,23 @@ type ClientInput = Input<{ name: string }, ClientFlags>;
 export async function addClient(connect: Connect<ControlClient>, input: ClientInput): Promise<Answer> {
   const { context, flags } = input;
   const { name } = input.args;
-  const { role, spiffeId, csr, dryRun, target } = flags;
-  if (role === undefined && spiffeId === undefined)
-    throw new CliError(EXIT.usage, 'give --role for a person, or --spiffe-id for an identity without a role');
-  const isPlain = (role ?? csr ?? target ?? dryRun) === undefined;
+  const { role, group, spiffeId, csr, dryRun, target } = flags;
+  if ((role ?? group ?? spiffeId) === undefined) {
+    throw new CliError(
+      EXIT.usage,
+      'give --role or --group for a person, or --spiffe-id for an identity without a role',
+    );
+  }
+  const isPlain = (role ?? group ?? csr ?? target ?? dryRun) === undefined;
   if (spiffeId !== undefined && isPlain && !isWorkstation(resolve(context.cwd, flags.instance))) {
     return await addLocalClient(context, name, spiffeId, flags);
   }
   checkName(name);
   target?.split(',').forEach(checkAddress);
+  const given = await readGivenKey(context, flags);
   return connect(async (client) => {
     const instance = await openInstance(context, flags.instance, client);
-    const answer = await addPlannedClient(instance, input);
+    const answer = await addPlannedClient(instance, input, given);
     return { ...answer, verdict: () => requireDelivered(instance, instance.steps) };
   });
 }
@@ -67,31 +76,34 @@ export async function addClient(connect: Connect<ControlClient>, input: ClientIn
 async function addPlannedClient(
   instance: Instance,
   { args: { name }, flags, context, say }: ClientInput,
+  given: GivenKey | undefined,
 ): Promise<Answer> {
-  const { role, dryRun = false } = flags;
-  const { spiffeId, roles } = chooseIdentity(instance, name, flags);
+  const { role, group: groups, dryRun = false } = flags;
+  const needsFiles = needsProfile(instance, flags);
+  const { spiffeId, roles } = chooseIdentity(instance, name, flags, needsFiles);
   const grant = role === undefined ? undefined : await planRoleGrant(instance, role, spiffeId);
+  const enrolment = groups && planEnrolment(instance, { name, spiffeId, given }, groups);
+  const additions = [grant?.additions, enrolment?.additions].filter((some) => some !== undefined);
+  const change = additions.length > 0 ? await planAdditions(instance, additions.flat()) : undefined;
   const addresses = clientAddresses(context, instance, operatorProfile(context, instance, flags), flags);
-  const files = await planClientFiles(context, instance, name, spiffeId, flags, undefined, addresses);
-  const { profile, certificate } = files;
+  const files = needsFiles
+    ? await planClientFiles(context, instance, name, spiffeId, flags, undefined, addresses)
+    : undefined;
+  const { profile, certificate } = files ?? {};
   const otherRoles = roles.filter((one) => one !== role);
-  const gains = grant?.gains;
+  const gains = change?.gains;
   const plan = fields([
     ['identity', spiffeId],
     ['certificate', fileStep(certificate)],
     ['profile', fileStep(profile)],
     ['role', grant?.plan],
     ['other roles', otherRoles.join(', ') || undefined],
+    ['approver', enrolment?.plan],
     ...gainsFields(gains),
   ]);
   await say(plan);
-  const freezes = await readableFreezes(context, () => instance.client.admin('ListFreezes', {}), spiffeId);
-  if (isIdentityFrozen(freezes, spiffeId))
-    context.warn?.(
-      `${spiffeId} is frozen. Unfreezing it also readmits its earlier certificates, so give a different person another name`,
-    );
+  await warnIfFrozen(instance, spiffeId);
   const manualStep = grant?.manualStep;
-  const changed = files.isNew || grant?.isNew === true;
   const result = {
     name,
     spiffeId,
@@ -99,38 +111,83 @@ async function addPlannedClient(
     profile,
     role,
     otherRoles,
+    approver: enrolment?.id,
+    groups,
     manualStep,
     gains,
-    changed,
+    changed: [files?.isNew, grant?.isNew, additions.flat().length].some(Boolean),
     dryRun,
   };
   if (dryRun) return { json: result, text: () => DRY_RUN_TEXT };
 
-  await files.create();
-  const proposal = await grant?.apply?.();
-  const written = findProfile(instance, name);
+  await files?.create();
+  await grant?.applyConfig?.();
+  const proposal = await change?.apply(reasonFor(spiffeId, flags));
+  const written = files && findProfile(instance, name);
   const key = reportedFile(written?.key);
   const trustBundle = reportedFile(written?.trustBundle);
-  const nextSteps = [...instance.steps];
+  const lines = files ? handOverLines(instance, name, key, [profile, certificate, key, trustBundle]) : [];
+  if ((role ?? groups ?? roles[0]) === undefined) lines.push(NO_PERMISSIONS);
+  if (manualStep) lines.push(`${name} is not an administrator yet: ${manualStep}.`);
+  return {
+    json: { ...result, key, trustBundle, proposal, nextSteps: [...instance.steps] },
+    text: () =>
+      `\n${lines.join('\n') || 'No certificate is needed.'}\n${proposal ? `\n${proposalText(proposal)}` : ''}${stepsText(instance.steps)}`,
+  };
+}
 
-  const { directory } = instance.config;
-  const toCopy = [profile, certificate, key, trustBundle]
+/** An approver needs none to vote with a passkey or to join a further group, nor if another issuer supplies their identity. */
+function needsProfile({ config, context }: Instance, flags: ClientFlags): boolean {
+  const { group, role, csr, sshKey, jwsKey, spiffeId } = flags;
+  if (group === undefined || (role ?? csr) !== undefined) return true;
+  if ((sshKey ?? jwsKey) === undefined) return false;
+  if (spiffeId === undefined) return true;
+  if (config.peopleCa !== undefined && spiffeId.startsWith(`${config.peopleCa.prefix}/`)) return false;
+  return config.workloadApi === undefined || existsSync(caFiles(context, flags).keyFile);
+}
+
+/** Returns undefined if the active policy needs no change. */
+async function planAdditions(
+  instance: Instance,
+  additions: readonly Addition[],
+): Promise<PolicyChange | undefined> {
+  if (additions.length === 0 && instance.policy === instance.activePolicy) return undefined;
+  return await planPolicy(instance, (text) =>
+    additions.reduce((edited, [path, value]) => setYamlValue(edited, path, value), text),
+  );
+}
+
+function reasonFor(spiffeId: string, { role, group = [] }: ClientFlags): string {
+  const places = group.map((id) => `the group ${id}`);
+  if (role !== undefined) places.unshift(`the role ${role}`);
+  return `add ${spiffeId} to ${places.join(' and ')}`;
+}
+
+async function warnIfFrozen({ context, client }: Instance, spiffeId: string): Promise<void> {
+  const freezes = await readableFreezes(context, () => client.admin('ListFreezes', {}), spiffeId);
+  if (!isIdentityFrozen(freezes, spiffeId)) return;
+  context.warn?.(
+    `${spiffeId} is frozen. Unfreezing it also readmits its earlier certificates, so give a different person another name`,
+  );
+}
+
+function handOverLines(
+  { config: { directory } }: Instance,
+  name: string,
+  key: string | undefined,
+  files: readonly (string | undefined)[],
+): string[] {
+  const toCopy = files
     .filter((file) => file !== undefined)
     .filter(existsSync)
     .map((file) => withinInstance(directory, file));
   const lines = [
     `For another machine, copy these from ${directory}, keeping their paths: ${toCopy.join(' ')}`,
   ];
-  if (key !== undefined && !existsSync(key))
+  if (key !== undefined && !existsSync(key)) {
     lines.push(`The holder adds the private key as ${withinInstance(directory, key)}.`);
-  lines.push(`To check it there: ${lastmileLine`whoami --as ${name} --instance DIRECTORY`}`);
-  if (role === undefined && roles.length === 0) lines.push(NO_PERMISSIONS);
-  if (manualStep) lines.push(`${name} is not an administrator yet: ${manualStep}.`);
-  return {
-    json: { ...result, key, trustBundle, proposal, nextSteps },
-    text: () =>
-      `\n${lines.join('\n')}\n${proposal ? `\n${proposalText(proposal)}` : ''}${stepsText(instance.steps)}`,
-  };
+  }
+  return [...lines, `To check it there: ${lastmileLine`whoami --as ${name} --instance DIRECTORY`}`];
 }
 
 /** Returns the client's SPIFFE ID, and the roles that it already has. */
@@ -138,6 +195,7 @@ function chooseIdentity(
   instance: Instance,
   name: string,
   flags: ClientFlags,
+  needsFiles: boolean,
 ): { spiffeId: string; roles: string[] } {
   const { trustDomain } = instance.config;
   const inFiles = profileIdentity(instance, name);
@@ -157,7 +215,7 @@ function chooseIdentity(
   const { roles, isNamed } = existingAccess(instance, spiffeId);
   // The first administrator's profile is called `operator`, so a free name does not show that its ID is free.
   const isDefault = (flags.spiffeId ?? inFiles) === undefined;
-  if (isDefault && isNamed)
+  if (isDefault && isNamed && needsFiles)
     throw new CliError(
       EXIT.failed,
       `${spiffeId} is already in use, and the new certificate would get its rights`,
@@ -260,7 +318,7 @@ function checkName(name: string): void {
     );
 }
 
-/** Only a role changes the policy. */
+/** Only a role or a group changes the policy. */
 function gainsFields(gains: Parameters<typeof gainsField>[0] | undefined): ReturnType<typeof gainsField>[] {
   return gains === undefined ? [] : [gainsField(gains)];
 }

@@ -6,6 +6,7 @@ import { CONTROL, onDemand } from '../../runner/connections.ts';
 import { commandsOf } from '../../runner/runner.ts';
 import type { CliContext } from '../../shared/context.ts';
 import { lazy } from '../../shared/lazy.ts';
+import { rejectUnusedOptions } from '../../shared/unused-options.ts';
 import { ADMINISTRATOR } from '../workload/administrator.ts';
 import { CLIENT_OPTIONS } from '../workload/flags.ts';
 import { REMOVE_OPTIONS } from './remove/flags.ts';
@@ -22,15 +23,20 @@ export function addClientCommands(program: Command, context: CliContext): void {
     );
   commandsOf(client, context)('add', {
     description:
-      "Create an identity for a person or a workload. Writes an X.509-SVID from the development or bootstrap CA and a client profile for --as, and never overwrites them. With --role, --csr or --target, it needs the running broker, prints a plan and writes a portable profile. --target sets the profile's address: with --role, that of the control listener. Under `governance` or in a cluster, proposes the role.",
+      "Create an identity for a person or a workload. Writes an X.509-SVID from the development or bootstrap CA and a client profile for --as, and never overwrites them. --group enrols the person as an approver, with their public key. With --role, --group, --csr or --target, it needs the running broker, prints a plan and writes a portable profile. --target sets the profile's address: for a person, that of the control listener. If the change needs votes, or in a cluster, proposes it.",
     arguments: { '<name>': 'client profile name, for use with --as' },
     options: CLIENT_OPTIONS,
     examples: [
       'lastmile client add erin --role auditors --csr erin.csr --target lastmile.example.org:7444',
+      'lastmile client add sam --group security --ssh-key sam.key.pub',
       'lastmile client add shipping --spiffe-id spiffe://example.org/ns/shipping/sa/labels',
     ],
     connection: onDemand(ADMINISTRATOR),
     timeoutSeconds: 30,
+    prepare({ flags, command }) {
+      if (flags.group !== undefined) return;
+      rejectUnusedOptions(command, ['sshKey', 'jwsKey', 'passkey'], '--group is not set');
+    },
     run: addClient,
     ...ANSWER,
   });

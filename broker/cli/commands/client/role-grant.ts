@@ -1,34 +1,33 @@
 /** Plans the membership that `client add --role` grants: in the policy, or for an administrator in lastmile.yaml. */
 
-import type { PolicyGains } from '../../../../policy/diff/gains.ts';
+import { loadPolicy } from '../../../../policy/load/load.ts';
 import { ADMINISTRATORS_ROLE } from '../../../../policy/load/load-roles.ts';
 import { parseSpiffeIdPattern, patternsOverlap } from '../../../../policy/rule/pattern.ts';
 import { AUDITOR_METHODS, OPERATOR_METHODS } from '../../../../policy/schema/standard-roles.ts';
-import { formatYaml, setYamlValue } from '../../../../policy/source/edit.ts';
+import { formatYaml } from '../../../../policy/source/edit.ts';
 import { lastmile } from '../../../common/command-hint.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
-import type { ProposePolicyResponse__Output } from '../../../proto/gen/lastmile/v1/ProposePolicyResponse.ts';
 import { parseConfig } from '../../../server/config/config.ts';
-import { loadedPolicy } from '../../input/policy-file.ts';
+import { loadedPolicy, requireValidEdit } from '../../input/policy-file.ts';
 import { draftConfig } from '../workload/config-draft.ts';
 import {
   changeConfig,
   configHeading,
   type Instance,
   isConfigManual,
-  planPolicy,
   policyStep,
 } from '../workload/instance.ts';
+import type { Addition } from './enrolment.ts';
 
 interface RoleGrant {
   readonly plan: readonly string[];
-  /** True if `apply` adds the member. */
+  /** Undefined for an administrator, whom the policy does not list. */
+  readonly additions?: readonly Addition[];
+  /** True if `applyConfig` adds the administrator. */
   readonly isNew?: true;
-  /** Undefined unless the grant edits the policy. */
-  readonly gains?: PolicyGains;
   /** What the user must still do, if the command cannot grant the role. */
   readonly manualStep?: string;
-  apply?(): Promise<ProposePolicyResponse__Output | undefined>;
+  applyConfig?(): Promise<void>;
 }
 
 interface Role {
@@ -65,12 +64,7 @@ export async function planRoleGrant(instance: Instance, id: string, spiffeId: st
   if (id === ADMINISTRATORS_ROLE) return await planAdministrator(instance, spiffeId);
   const roles = (instance.platform.roles ?? []) as Role[];
   const old = roles.find((role) => role.id === id);
-  const reason = `add ${spiffeId} to the role ${id}`;
-  if (old?.members.includes(spiffeId)) {
-    if (instance.policy === instance.activePolicy) return { plan: [`keep in ${id}`] };
-    const pending = await planPolicy(instance, (text) => text);
-    return { plan: [`keep in ${id}`], gains: pending.gains, apply: () => pending.apply(reason) };
-  }
+  if (old?.members.includes(spiffeId)) return { plan: [`keep in ${id}`], additions: [] };
   const methods = STANDARD_ROLES.get(id);
   if (old === undefined && methods === undefined) {
     const known = new Set([ADMINISTRATORS_ROLE, ...STANDARD_ROLES.keys(), ...roles.map((role) => role.id)]);
@@ -79,17 +73,10 @@ export async function planRoleGrant(instance: Instance, id: string, spiffeId: st
     });
   }
   const role = { id, members: [...(old?.members ?? []), spiffeId], allow: old?.allow ?? { methods } };
-  const change = await planPolicy(instance, (text) =>
-    old
-      ? setYamlValue(text, ['roles', roles.indexOf(old), 'members', old.members.length], spiffeId)
-      : setYamlValue(text, ['roles', roles.length], role),
-  );
-  return {
-    plan: [policyStep(instance), ...formatYaml([role]).trimEnd().split('\n')],
-    isNew: true,
-    gains: change.gains,
-    apply: () => change.apply(reason),
-  };
+  const addition: Addition = old
+    ? [['roles', roles.indexOf(old), 'members', old.members.length], spiffeId]
+    : [['roles', roles.length], role];
+  return { plan: [policyStep(instance), ...formatYaml([role]).trimEnd().split('\n')], additions: [addition] };
 }
 
 async function planAdministrator(instance: Instance, spiffeId: string): Promise<RoleGrant> {
@@ -97,20 +84,22 @@ async function planAdministrator(instance: Instance, spiffeId: string): Promise<
   const { file, trustDomain } = config;
   const draft = remote ? undefined : await draftConfig(instance);
   const current = draft ? parseConfig(draft.active, { file }).administrators : config.administrators;
-  const apply = async (): Promise<undefined> => {
+  const applyConfig = async (): Promise<void> => {
     if (draft) await changeConfig(instance, { ...draft, content: draft.finish(), inputs: [] });
   };
   if (current.includes(spiffeId)) {
-    return { plan: [`keep in ${ADMINISTRATORS_ROLE}`], ...(instance.overlay && { apply }) };
+    return { plan: [`keep in ${ADMINISTRATORS_ROLE}`], ...(instance.overlay && { applyConfig }) };
   }
 
   draft?.set(['administrators', current.length], spiffeId);
-  if (draft) parseConfig(draft.finish(), { file });
+  draft?.finish();
   const administrators = [...current, spiffeId];
   // A broker does not start if a rule lets one of its administrators use keys.
-  loadedPolicy(instance.policy, { file: config.policy, administrators, trustDomain, isInForce: true });
+  requireValidEdit(
+    loadPolicy(instance.policy, { file: config.policy, administrators, trustDomain, isInForce: true }),
+  );
   const plan = [configHeading(instance), formatYaml({ administrators }).trimEnd()];
-  if (!isConfigManual(instance)) return { plan, isNew: true, apply };
+  if (!isConfigManual(instance)) return { plan, isNew: true, applyConfig };
   const own = remote ? `${remote.config} on the broker's host` : file;
   const where = instance.isCluster ? "each broker's lastmile.yaml in turn" : own;
   const activate = instance.platform.governance ? 'restart the broker' : `run ${lastmile`config reload`}`;

@@ -1,13 +1,12 @@
 /** Implements `lastmile workload add`. Each step is idempotent, and the rule that grants access comes last. */
 
-import { createHash } from 'node:crypto';
 import { isDeepStrictEqual } from 'node:util';
 import { type KeyPurpose, purposeOf } from '../../../../hsm-adapters/algorithms.ts';
 import { isKeyName, isReservedKeyName } from '../../../../policy/names/key-name.ts';
 import { OPERATIONS, type Operation, PURPOSE_OF } from '../../../../policy/operations.ts';
-import { GENERATED_JWT } from '../../../../policy/rule/generated-jwt.ts';
 import { patternsOverlap } from '../../../../policy/rule/pattern.ts';
-import { formatYaml, setYamlValue } from '../../../../policy/source/edit.ts';
+import { formatYaml } from '../../../../policy/source/edit.ts';
+import type { SourceIssue } from '../../../../policy/source/source-issue.ts';
 import type { ControlClient } from '../../../client/control-client.ts';
 import { ENVELOPE_OPERATIONS } from '../../../client/envelope/operations.ts';
 import { lastmile, lastmileLine } from '../../../common/command-hint.ts';
@@ -37,8 +36,9 @@ import {
   rulePrefix,
 } from './instance.ts';
 import { planJwtIdentity } from './jwt-identity.ts';
-import { networksToWrite, untiedWarnings } from './networks.ts';
+import { untiedWarnings } from './networks.ts';
 import { decidingVersion, refuseMixedSigning } from './raw-signing.ts';
+import { planRules } from './rule-edit.ts';
 
 const DEFAULT_ALGORITHM = { sign: 'ES256', encrypt: 'A256GCM', mac: 'HS256' } as const;
 /** A rule that issues certificates is narrow only with a list of names, which its author must write. */
@@ -52,45 +52,25 @@ export async function addWorkload(
   const { key, dryRun = false } = flags;
   const purpose = checkedPurpose(flags);
   const instance = await openInstance(context, flags.instance, client);
-  const { config, rules, mustPropose } = instance;
+  const { config, mustPropose } = instance;
   requireActivatable(instance, flags);
   const jwt = await planJwtIdentity(context, instance, name, flags);
-  const id = ruleId(name, key);
   // With `claim-key`, --key names a pool, which `keys pool fill` fills.
   const isPool = flags.allow.includes('claim-key');
   const pattern = isPool ? `${key}/*` : key;
-  const old = rules.find((one) => one.id === id);
-  const { workloads, ...terms } = callerTerms(
+  const given = jwt?.terms ?? (flags.spiffeId ? { workloads: [flags.spiffeId] } : undefined);
+  const caller = callerTerms(instance, name, given);
+  const [spiffeId = ''] = caller.workloads;
+  const { rule, besideQuorum, added, isEdited, edit } = planRules({
     instance,
     name,
-    jwt?.terms ?? (flags.spiffeId ? { workloads: [flags.spiffeId] } : undefined),
-  );
-  if (old && (old.effect === 'deny' || !old.keys?.includes(pattern) || (jwt && old.when !== terms.when))) {
-    throw new CliError(
-      EXIT.failed,
-      `the rule ${id} exists with other terms: edit it, or choose another name`,
-    );
-  }
-  const spiffeId = workloads[0]!;
-  const kept = old?.operations ?? [];
-  const added = [...new Set(flags.allow)].filter((one) => !kept.includes(one));
-  const newTerms = { ...networksToWrite(instance, name, old, flags.network), ...jwtToWrite(added) };
-  const isEdited = added.length + Object.keys(newTerms).length > 0;
-  if (isEdited) refuseSharedRule(old ?? { workloads }, name, spiffeId);
-  const operations = [...kept, ...added];
-  const rule = old
-    ? { ...old, operations, ...newTerms }
-    : { id, workloads, keys: [pattern], operations, ...newTerms, ...terms };
-  const at = ['rules', old ? rules.indexOf(old) : rules.length];
-  const additions = [
-    ...added.map((one, i) => ({ path: ['operations', kept.length + i], value: one })),
-    ...Object.entries(newTerms).map(([field, value]) => ({ path: [field], value })),
-  ];
-  const edit = (text: string): string =>
-    old
-      ? additions.reduce((edited, { path, value }) => setYamlValue(edited, [...at, ...path], value), text)
-      : setYamlValue(text, at, rule);
-  const request = { name, spiffeId, id, keys: pattern, operations: added };
+    flags,
+    pattern,
+    caller,
+    jwt,
+  });
+  const ids = [rule, ...besideQuorum].map(({ id }) => id);
+  const request = { name, spiffeId, ids, keys: pattern, operations: added };
   const change = await planPolicy(instance, edit, [], (draft, issues) =>
     refuseCoveredRequest(draft, issues, request),
   );
@@ -131,7 +111,15 @@ export async function addWorkload(
         ]
       : ['key', newKey ? `create ${key} (${purpose}, ${newKey.algorithms[0]})` : `keep ${key}`],
     ['configuration', configChanges[0] && [configHeading(instance), ...configChanges]],
-    ['rule', [ruleStep, ...formatYaml([rule]).trimEnd().split('\n')]],
+    [
+      'rule',
+      [
+        ruleStep,
+        ...formatYaml([rule, ...besideQuorum])
+          .trimEnd()
+          .split('\n'),
+      ],
+    ],
     ['also covered', coveredBy.map(allowingText)],
     gainsField(change.gains),
   ]);
@@ -142,6 +130,7 @@ export async function addWorkload(
     key,
     isNewKey: newKey !== undefined,
     rule,
+    besideQuorum,
     coveredBy,
     profile,
     certificate,
@@ -151,9 +140,7 @@ export async function addWorkload(
     changed: [files.isNew, newKey, isEdited, configChanges.length].some(Boolean),
     dryRun,
   };
-  const isOwn = ({ path }: { path: string }): boolean => path.startsWith(`rules[${at[1]}]`);
-  for (const warning of change.loaded.warnings.filter((one) => isOwn(one) || one.message.includes(id)))
-    context.warn?.(`${warning.path}: ${warning.message}`);
+  for (const { path, message } of warningsAbout(change.loaded, ids)) context.warn?.(`${path}: ${message}`);
   for (const warning of untiedWarnings(change.loaded, rule, spiffeId)) context.warn?.(warning);
   if (dryRun) return { json: result, text: () => DRY_RUN_TEXT };
 
@@ -181,15 +168,10 @@ export async function addWorkload(
   };
 }
 
-function refuseSharedRule(
-  { workloads, keys = [] }: Pick<Instance['rules'][number], 'workloads' | 'keys'>,
-  name: string,
-  spiffeId: string,
-): void {
-  if (keys.length <= 1 && workloads.every((one) => one === spiffeId && !one.includes('*'))) return;
-  throw new CliError(
-    EXIT.failed,
-    `a rule of ${name} now covers other keys or workloads too: edit the policy by hand`,
+function warningsAbout({ rules, warnings }: PolicyChange['loaded'], ids: readonly string[]): SourceIssue[] {
+  const own = rules.filter(({ id }) => ids.includes(id));
+  return warnings.filter(({ path, message }) =>
+    own.some(({ id, index }) => path.startsWith(`rules[${index}]`) || message.includes(id)),
   );
 }
 
@@ -237,13 +219,6 @@ function checkedPurpose({ key, allow, algorithm }: AddFlags): KeyPurpose {
   return purpose!;
 }
 
-/** Uses a hash of the key's name if the readable form would be ambiguous or too long. */
-function ruleId(name: string, key: string): string {
-  const id = rulePrefix(name) + key.replaceAll('/', '.');
-  if (id.length <= 64 && !key.includes('.')) return id;
-  return rulePrefix(name) + createHash('sha256').update(key).digest('hex').slice(0, 14);
-}
-
 /** A name has one identity. Without identity options, a further rule repeats the terms of the workload's first. */
 function callerTerms(instance: Instance, name: string, given: CallerTerms | undefined): CallerTerms {
   const first = instance.rules.find(({ id, effect }) => id.startsWith(rulePrefix(name)) && effect !== 'deny');
@@ -264,11 +239,6 @@ function callerTerms(instance: Instance, name: string, given: CallerTerms | unde
       `${name} authenticates with evidence: repeat its identity options, such as --github`,
     );
   return { workloads, ...(evidence && { evidence }), ...(proof && { proof }), ...(when && { when }) };
-}
-
-/** A rule that gains `sign-jwt` gets a lifetime. One that has the operation already is its author's. */
-function jwtToWrite(added: readonly string[]): { jwt?: typeof GENERATED_JWT } {
-  return added.includes('sign-jwt') ? { jwt: GENERATED_JWT } : {};
 }
 
 /** Returns the key to create, or undefined if a suitable one exists. */

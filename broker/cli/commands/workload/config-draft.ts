@@ -11,6 +11,8 @@ import { lastmile } from '../../../common/command-hint.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import { decodeForEditing } from '../../../common/text/decode.ts';
 import { readBytesSync } from '../../../common/text/read-file.ts';
+import { ConfigError, parseConfig } from '../../../server/config/config.ts';
+import { refusedEditText } from '../../input/policy-file.ts';
 import { type Instance, previousConfigFile } from './instance.ts';
 
 interface ConfigDraft {
@@ -22,7 +24,7 @@ interface ConfigDraft {
   /** Unlike `set`, this can replace a list, but may reformat the file. */
   replace(path: YamlPath, value: unknown): void;
   remove(path: YamlPath): void;
-  /** Returns the content with the changes. @throws CliError if the file has other edits */
+  /** Returns the content with the changes. @throws CliError if it is invalid, or the file has other edits */
   finish(): Buffer;
 }
 
@@ -73,7 +75,18 @@ export async function draftConfig(instance: Instance): Promise<ConfigDraft> {
     finish() {
       const content = Buffer.from(text);
       if (isResumed && !content.equals(configBytes)) throw notActive;
+      checkedEdit(file, () => parseConfig(content, { file }));
       return content;
     },
   };
+}
+
+/** Parses an edited lastmile.yaml. @throws CliError that blames the edit, and not the file */
+export function checkedEdit<T>(file: string, parse: () => T): T {
+  try {
+    return parse();
+  } catch (cause) {
+    if (!(cause instanceof ConfigError)) throw cause;
+    throw new CliError(EXIT.usage, refusedEditText(file, cause.issues), { cause });
+  }
 }

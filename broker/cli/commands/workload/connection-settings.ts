@@ -41,7 +41,7 @@ export function operatorSettings({ config }: Deployment): Settings {
   return { ...written, workloadApi: undefined, spiffeId: undefined };
 }
 
-/** `--target` names the control listener for a role's member, and otherwise the workload listener. */
+/** `--target` names the control listener for a role's member or an approver, and otherwise the workload listener. */
 export function clientAddresses(
   context: CliContext,
   deployment: Deployment,
@@ -66,11 +66,12 @@ export function clientAddresses(
   const given = flags.target.split(',');
   const atPort = (port: number): string[] => given.map((address) => address.replace(/\d+$/, String(port)));
   // The address that `workload add` takes works for a person too.
-  const isControl = flags.role !== undefined && !flags.target.endsWith(`:${workloadsPort}`);
+  const isPerson = (flags.role ?? flags.group) !== undefined;
+  const isControl = isPerson && !flags.target.endsWith(`:${workloadsPort}`);
   const targets = isControl ? atPort(workloadsPort) : given;
   const controls = isControl ? given : atPort(controlPort);
   const isControlLocal = deployment.configBytes !== undefined && isLoopback(control.host);
-  if (flags.role !== undefined && isControlLocal && !isLocal(flags.target)) {
+  if (isPerson && isControlLocal && !isLocal(flags.target)) {
     context.warn?.(
       `the control listener is on ${formatAddress(control)}: forward ${controls[0]} to it, or change \`listen.control\` in ${config.file}`,
     );

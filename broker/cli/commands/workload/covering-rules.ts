@@ -17,8 +17,8 @@ import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 interface AccessRequest {
   readonly name: string;
   readonly spiffeId: string;
-  /** The id of the rule that the command writes. */
-  readonly id: string;
+  /** The ids of the rules that the command writes. */
+  readonly ids: readonly string[];
   /** A key's name, or the pattern of a pool. */
   readonly keys: string;
   readonly operations: readonly string[];
@@ -72,7 +72,7 @@ export function refuseCoveredRequest(
     .map(({ rule, operations }) => ({ rule, operations: operations.filter((one) => one !== 'verify') }))
     .find(({ rule, operations }) => isStrict(rule) && operations.length > 0 && hasIssue(rule));
   if (voided !== undefined) throw voidedError(voided, request);
-  const isNeedless = policy.rules.some((rule) => rule.id === request.id && hasIssue(rule));
+  const isNeedless = policy.rules.some((rule) => request.ids.includes(rule.id) && hasIssue(rule));
   if (isNeedless && whole[0] !== undefined) throw needlessError(whole[0], request);
 }
 
@@ -80,7 +80,7 @@ function coversOf({ rules }: LoadedPolicy, request: AccessRequest): Cover[] {
   const workload = request.spiffeId.split('/').slice(2);
   const keys = parseKeyPattern(request.keys);
   return rules.flatMap((rule) => {
-    if (rule.id === request.id) return [];
+    if (request.ids.includes(rule.id)) return [];
     if (!rule.workloads.some((pattern) => matchesPattern(pattern, workload))) return [];
     if (!rule.keys.some((pattern) => patternsOverlap(pattern, keys))) return [];
     const listed: readonly string[] = coveredOperations(rule);

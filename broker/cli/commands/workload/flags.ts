@@ -7,6 +7,7 @@ import { ENVELOPE_OPERATIONS } from '../../../client/envelope/operations.ts';
 import type { ConnectionFlags } from '../../shared/connection.ts';
 import type { FlagsOf } from '../../shared/options.ts';
 import { CA_OPTIONS } from '../ca/authority/own-ca.ts';
+import { TERM_OPTIONS } from './term-flags.ts';
 
 const IDENTITIES = ['csr', 'spiffeId', 'kubernetes', 'github', 'gitlab'];
 
@@ -19,6 +20,10 @@ const matching =
 export const workloadName = matching(
   /^(?!operator$|auditor$)[a-z0-9][a-z0-9-]{0,39}$/,
   'a name of 1 to 40 of a-z, 0-9 and dash, other than operator and auditor',
+);
+const groupId = matching(
+  /^[A-Za-z0-9][\w.-]{0,63}$/,
+  'one name of 1 to 64 letters, digits, dots, dashes and underscores',
 );
 const numericId = matching(/^[1-9]\d{0,19}$/, 'the numeric ID');
 
@@ -57,6 +62,7 @@ export const ADD_OPTIONS = {
       ...new Set([...earlier, ...text.split(/\s*,\s*/).map(networkOf)]),
     ],
   },
+  ...TERM_OPTIONS,
   '--algorithm <name>': {
     help: 'algorithm of a new key (default: ES256, A256GCM or HS256)',
     choices: ALGORITHMS,
@@ -99,10 +105,23 @@ export const ADD_OPTIONS = {
   ...DRY_RUN,
 } as const;
 
+const APPROVER_KEYS = ['sshKey', 'jwsKey', 'passkey'];
+
+function approverKey(name: string, help: string) {
+  return { help: `with --group: ${help}`, conflicts: APPROVER_KEYS.filter((other) => other !== name) };
+}
+
 export const CLIENT_OPTIONS = {
   '--role <id>': 'role to grant: administrators, operators, auditors, backups, or another role of the policy',
+  '--group <id>': {
+    help: 'enrol the person as an approver in this group, which is created on first use (repeatable)',
+    parse: (text: string, earlier: string[] = []): string[] => [...new Set([...earlier, groupId(text)])],
+  },
+  '--ssh-key <file>': approverKey('sshKey', "the approver's SSH public key, such as id_ed25519.pub"),
+  '--jws-key <file>': approverKey('jwsKey', "the approver's public key for JWS votes, as a JWK or in PEM"),
+  '--passkey <file>': approverKey('passkey', 'the entry that the page /enrol printed for the approver'),
   '--spiffe-id <spiffe-id>':
-    "SPIFFE ID in the instance's trust domain (default with --role: the path /human/NAME, or /job/NAME for backups)",
+    "SPIFFE ID in the instance's trust domain (default with --role or --group: the path /human/NAME, or /job/NAME for backups)",
   '--csr <file>': "certify the holder's own key instead of generating one",
   ...DRY_RUN,
   ...CA_OPTIONS,
@@ -112,4 +131,4 @@ export type AddFlags = ConnectionFlags & FlagsOf<typeof ADD_OPTIONS>;
 export type RemoveFlags = ConnectionFlags & FlagsOf<typeof DRY_RUN>;
 export type ClientFlags = ConnectionFlags & FlagsOf<typeof CLIENT_OPTIONS>;
 /** The options that decide a client's files. */
-export type FileFlags = Omit<ClientFlags, 'role'>;
+export type FileFlags = Omit<ClientFlags, 'role' | 'group'>;

@@ -9,13 +9,13 @@ import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import { withJsonMistake } from '../../../common/text/pasted.ts';
 import { readTextSync } from '../../../common/text/read-file.ts';
 import { fillTemplate } from '../../../identity/oidc/id-template.ts';
-import { PRESETS } from '../../../identity/oidc/issuer.ts';
+import { type Issuer, PRESETS } from '../../../identity/oidc/issuer.ts';
 import { loadConfig, parseConfig } from '../../../server/config/config.ts';
 import { type BrokerInput, brokerInput } from '../../broker-files/broker-inputs.ts';
 import type { CliContext } from '../../shared/context.ts';
 import { member } from '../../shared/suggested-rule.ts';
 import { parsed } from '../ca/authority/own-ca.ts';
-import { draftConfig } from './config-draft.ts';
+import { checkedEdit, draftConfig } from './config-draft.ts';
 import type { AddFlags } from './flags.ts';
 import type { CallerTerms, ConfigChange, Instance } from './instance.ts';
 
@@ -34,7 +34,8 @@ const jwkSetSchema = z.object({
   keys: z.array(z.object({ kty: z.string(), d: z.never().optional(), k: z.never().optional() })).min(1),
 });
 
-interface JwtIdentity extends ConfigChange {
+export interface JwtIdentity extends ConfigChange {
+  readonly issuer: Issuer;
   readonly terms: CallerTerms;
   readonly profile: object;
   readonly audience: string;
@@ -94,8 +95,13 @@ export async function planJwtIdentity(
   for (const [claim, allowed] of widened)
     set(['issuers', index, 'require', claim, allowed.length], claims.get(claim));
   const content = draft.finish();
-  const edited = jwks && jwks.text === undefined ? loadConfig(file, content) : parseConfig(content, { file });
-  const { audience, ...issuer } = edited.attestation.issuers[index]!;
+  const readsJwks = jwks !== undefined && jwks.text === undefined;
+  const edited = checkedEdit(file, () =>
+    readsJwks ? loadConfig(file, content) : parseConfig(content, { file }),
+  );
+  const issuer = edited.attestation.issuers.at(index);
+  if (issuer === undefined) throw new Error(`the draft of ${file} lacks the issuer`);
+  const { audience } = issuer;
 
   const spiffeId = fillTemplate(issuer.spiffeId, (claim) => {
     if (claims.has(claim)) return claims.get(claim)!;
@@ -131,7 +137,7 @@ export async function planJwtIdentity(
   const profile = isBound
     ? { evidence: { ...source, audience }, proof: 'always' }
     : { evidence: source, key: `${name}.key` };
-  return { terms, profile, audience, changes, content, active, admitted, inputs };
+  return { issuer, terms, profile, audience, changes, content, active, admitted, inputs };
 }
 
 /** For a known issuer, the option may only repeat its keys. */

@@ -3,7 +3,7 @@
 import { setYamlValue } from '../../../../policy/source/edit.ts';
 import { decodeForEditing } from '../../../common/text/decode.ts';
 import { parseConfig } from '../../../server/config/config.ts';
-import { draftConfig } from './config-draft.ts';
+import { checkedEdit, draftConfig } from './config-draft.ts';
 import { activationStep, changeConfig, type Instance, writeConfig } from './instance.ts';
 
 const PATH = ['renewal', 'workloads'];
@@ -35,7 +35,6 @@ export async function planRenewal(
     draft.replace(PATH, kept);
   }
   const content = draft.finish();
-  parseConfig(content, { file: config.file });
   const change = { active: draft.active, changes: draft.changes, content, inputs: [] };
   async function apply(): Promise<void> {
     // The setting is no part of the policy, so a member can edit and reload its own file.
@@ -52,7 +51,7 @@ function planForRestart(instance: Instance, before: Buffer, ids: readonly string
   const append = (text: string, id: string, i: number): string =>
     setYamlValue(text, [...PATH, renewal.workloads.length + i], id);
   const content = Buffer.from(changed.reduce(append, decodeForEditing(before, file)));
-  parseConfig(content, { file });
+  checkedEdit(file, () => parseConfig(content, { file }));
   async function apply(): Promise<void> {
     if (changed.length > 0) await writeConfig(instance, before, content);
     noteOtherMembers(instance, changed);

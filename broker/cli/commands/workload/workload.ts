@@ -18,16 +18,18 @@ export function addWorkloadCommands(program: Command, context: CliContext): void
   const declare = commandsOf(workload, context);
   declare('add', {
     description:
-      "Give a workload access to a key. Prints a plan, then creates the key, the rule and the client profile, unless they exist. Names any other rule that covers the request, and changes nothing if that rule denies it or would be voided. A rule for sign-jwt allows JWTs of at most an hour. By default the identity is a new certificate from the instance's CA. Under `governance` or in a cluster, proposes the rule. --target sets the address in the new profile. For operators.",
+      "Give a workload access to a key. Prints a plan, then creates the key, the rule and the client profile, unless they exist. A repeat adds operations and missing terms, and never loosens the rule. Names any other rule that covers the request, and changes nothing if that rule denies it or would be voided. A rule for sign-jwt allows JWTs of at most an hour. By default the identity is a new certificate from the instance's CA. Under `governance` or in a cluster, proposes the rule. --target sets the address in the new profile. For operators.",
     arguments: { '<name>': { help: 'name of the workload and its client profile', parse: workloadName } },
     options: ADD_OPTIONS,
     examples: [
       'lastmile workload add orders --key orders/jwt --allow sign',
       'lastmile workload add orders --key orders/jwt --allow sign --network 10.0.8.0/24',
+      "lastmile workload add release --key release/app --allow sign --quorum security=1,engineering=1 --window 'mon-fri 08:00-18:00 Europe/Berlin' --limit 10000/month",
     ],
     connection: ADMINISTRATOR,
     timeoutSeconds: 30,
     prepare({ flags, command }) {
+      if (flags.quorum === undefined) rejectUnusedOptions(command, ['within'], '--quorum is not set');
       if ((flags.github ?? flags.gitlab) !== undefined) return;
       rejectUnusedOptions(
         command,
