@@ -52,6 +52,8 @@ export interface Quorum {
   readonly all?: readonly Seats[];
   /** The branches of which one must be met. `groups` then has the groups of every branch. Excludes `all`. */
   readonly any?: readonly Branch[];
+  /** Quorums that must each be met, where one vote counts in all of them. Only a policy change needs that. */
+  readonly each?: readonly Quorum[];
   /** The waiting period between the vote that meets the quorum and the first use. Whole seconds, less than `withinMs`. */
   readonly waitMs?: number;
   /** The time allowed from the request until it is approved and used. */

@@ -22,7 +22,7 @@ import {
 } from './open-approvals.ts';
 import { appendApprovalEntry, awaitStore } from './refusals.ts';
 import type { ApprovalQuota } from './request-quota.ts';
-import { EXPIRED_OUTCOME, type Validity, type ValidityOptions, VOIDED_OUTCOME } from './validity.ts';
+import { EXPIRED_OUTCOME, type Validity, type ValidityOptions } from './validity.ts';
 import type { ApprovalNotifier } from './views/notifier.ts';
 
 export interface ApprovalCloserOptions extends ValidityOptions {
@@ -43,6 +43,7 @@ const REMINDER_SHARE = 5;
 export class ApprovalCloser {
   readonly #options: ApprovalCloserOptions;
   #seenPolicy: ApprovalPolicy | undefined;
+  #seenBase = '';
   /** Failed writes to the state or the audit log that must be retried. */
   readonly #unfinished = new Map<string, () => Promise<unknown>>();
   #runs = 0;
@@ -176,15 +177,17 @@ export class ApprovalCloser {
   async followPolicy(): Promise<void> {
     const { approvals, validity, notifier, others } = this.#options;
     const policy = this.#options.policy();
-    if (policy === this.#seenPolicy) return;
+    const { basePolicy } = validity;
+    if (policy === this.#seenPolicy && basePolicy === this.#seenBase) return;
     for (const open of [...approvals.values(), ...approvals.spent()]) {
-      if (validity.isVoid(open)) open.ending ??= VOIDED_OUTCOME;
+      if (validity.isVoid(open)) open.ending ??= validity.voided(open);
       open.isFromOtherPolicy &&= !validity.fits(open);
     }
     // In a cluster the next `run` closes the rows: requests that need no approval must not wait for the database.
     if (others === undefined)
       await this.#closeRows([...approvals.values()].filter(({ ending }) => ending !== undefined));
     this.#seenPolicy = policy;
+    this.#seenBase = basePolicy;
     // The set of eligible approvers may have changed.
     notifier.changed();
   }

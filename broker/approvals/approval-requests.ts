@@ -32,7 +32,6 @@ import { openingFactsOf } from './request/opening-facts.ts';
 import { type ApprovalTerms, buildApprovalRequest, listingOf, requestKeyOf } from './request/terms.ts';
 import { type ClaimSet, checkOwnRun } from './request/verified-claims.ts';
 import { type RunActors, runNamesOf } from './run-actors.ts';
-import { VOIDED_OUTCOME } from './validity.ts';
 import type { VoteCheck } from './vote-check.ts';
 
 export interface ApprovalRequestsOptions extends ApprovalCloserOptions {
@@ -309,7 +308,7 @@ export class ApprovalRequests {
       await votes.verify(open);
       if (validity.isOver(open)) throw approvalRequiredFailure(id, 'the approval has expired');
       if (validity.isVoid(open)) {
-        await closer.end(open, VOIDED_OUTCOME);
+        await closer.end(open, validity.voided(open));
         throw approvalRequiredFailure(id, RULE_CHANGED_MESSAGE);
       }
       if (approvals.stands(open) && votes.isMet(open, open.quorum)) {

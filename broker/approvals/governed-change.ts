@@ -43,6 +43,26 @@ export interface Clearance {
 /** The fields of an approval request that only a key use fills in. */
 export const NO_KEY = { key: '', version: 0, algorithm: '', catalogEntry: '' };
 
+export const POLICY_ACTIVATE = 'policy.activate';
+
+/** Begins the text of a request for a policy change. The two hashes tie an approval to this exact change. */
+export function changeHeading(before: string, after: string): string {
+  return `in force: ${before}\nproposed: ${after}\n`;
+}
+
+/**
+ * Returns the policy that a request would replace, if it tells. A request under weakened quorums has it in place of a
+ * catalog entry. One under `governance` has it only in its text, because the previous release must match that request.
+ */
+export function replacedPolicy(
+  { operation, content }: ChangeRequest,
+  catalogEntry: string,
+): string | undefined {
+  if (operation !== POLICY_ACTIVATE) return undefined;
+  if (catalogEntry !== '') return catalogEntry;
+  return content.kind === 'shown' ? /^in force: (\S+)\n/.exec(content.text)?.[1] : undefined;
+}
+
 /**
  * Reserves any required approval, rechecks it and the requester, and makes the change. Releases the approval only if
  * nothing changed.

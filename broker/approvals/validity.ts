@@ -6,6 +6,7 @@
 import type { ApprovalPolicy } from '../../policy/quorum.ts';
 import { Failure } from '../common/errors/failure.ts';
 import { type ScheduleClock, WatchedPeriod } from '../common/schedule-clock.ts';
+import { replacedPolicy } from './governed-change.ts';
 import type { ApprovalOutcome, ApprovalPeers, OpenApproval } from './open-approvals.ts';
 import { REASON_EXPIRED, REASON_RULE_CHANGED } from './refusals.ts';
 import type { ApprovalRequest, RequesterChain } from './request/approval-request.ts';
@@ -15,6 +16,8 @@ import { type ApprovalTerms, authorityDigest, termsOf } from './request/terms.ts
 
 export interface ValidityOptions {
   readonly policy: () => ApprovalPolicy & { readonly maxClockDoubtMs: number };
+  /** Returns the hash of the policy that a change replaces. On a canary, that is not the hash of `policy`. */
+  readonly basePolicy?: (() => string) | undefined;
   readonly clock: ScheduleClock;
   /** Undefined on a standalone broker. */
   readonly others?: ApprovalPeers | undefined;
@@ -22,6 +25,10 @@ export interface ValidityOptions {
 
 export const EXPIRED_OUTCOME: ApprovalOutcome = { state: 'expired', reason: REASON_EXPIRED };
 export const VOIDED_OUTCOME: ApprovalOutcome = { state: 'expired', reason: REASON_RULE_CHANGED };
+const OUTDATED_OUTCOME: ApprovalOutcome = {
+  state: 'expired',
+  reason: 'it is outdated: the policy has changed',
+};
 /** Maximum number of authority digests cached per policy. */
 const MAX_CACHED_AUTHORITIES = 10_000;
 
@@ -71,8 +78,23 @@ export class Validity {
     return !open.isFromOtherPolicy && !this.fits(open);
   }
 
-  /** True if the request's authority digest matches the active policy. */
+  /** Returns how a void approval ends. */
+  voided(open: Pick<OpenApproval, 'act' | 'row'>): ApprovalOutcome {
+    return this.#isOutdated(open) ? OUTDATED_OUTCOME : VOIDED_OUTCOME;
+  }
+
+  get basePolicy(): string {
+    return this.#options.basePolicy?.() ?? this.#options.policy().hash;
+  }
+
+  #isOutdated({ act, row }: Pick<OpenApproval, 'act' | 'row'>): boolean {
+    const replaced = replacedPolicy(act, row.catalogEntry);
+    return replaced !== undefined && replaced !== this.basePolicy;
+  }
+
+  /** True if the request's authority digest matches the active policy, as does the policy that it would replace. */
   fits({ act, row }: Pick<OpenApproval, 'act' | 'row'>): boolean {
+    if (this.#isOutdated({ act, row })) return false;
     try {
       return this.authority(act.rule, act, act.key, row.catalogEntry) === act.authority;
     } catch (error) {
@@ -87,7 +109,7 @@ export class Validity {
     // An outvoted clock refuses uses and votes, but cannot tell that an approval has ended.
     const isOutvoted = this.#options.clock.outvotedByMs?.() !== undefined;
     if (!isOutvoted && this.isOver(open)) return EXPIRED_OUTCOME;
-    if (this.isVoid(open)) return VOIDED_OUTCOME;
+    if (this.isVoid(open)) return this.voided(open);
     return undefined;
   }
 

@@ -33,7 +33,6 @@ import {
 } from './signatures/tally.ts';
 import { storedSignature } from './signatures/vote-signature.ts';
 import { checkSoleVoter } from './sole-voter.ts';
-import { VOIDED_OUTCOME } from './validity.ts';
 import type { ApprovalView } from './views/approval-view.ts';
 
 /** An approver, authenticated by the connection or by a web console session. */
@@ -268,7 +267,7 @@ export class VoteHandler {
     if (validity.isOver(open)) throw new Failure('REQUEST_INVALID', 'the approval has expired');
     if (open.ending !== undefined) throw alreadyClosedFailure(open.ending);
     if (validity.isVoid(open)) {
-      await closer.end(open, VOIDED_OUTCOME);
+      await closer.end(open, validity.voided(open));
       throw new Failure(
         'REQUEST_INVALID',
         'the rule or the key has changed since approval was requested: it must be requested again',

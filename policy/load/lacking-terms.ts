@@ -59,6 +59,7 @@ function isAsStrong(own: Quorum, wanted: Quorum): boolean {
     groups: _groups,
     all: _all,
     any: _any,
+    each: _each,
     emergency: _flag,
     ...unhandled
   } = rest;

@@ -5,7 +5,7 @@
 
 import type { Branch, Quorum, Seats } from '../quorum.ts';
 
-type Requirement = Pick<Quorum, 'approvals' | 'groups' | 'all' | 'any'>;
+type Requirement = Pick<Quorum, 'approvals' | 'groups' | 'all' | 'any' | 'each'>;
 
 export interface GroupDirectory {
   groupMembers(group: string): ReadonlySet<string>;
@@ -49,6 +49,7 @@ export function branchesOf({ approvals, groups, all, any }: Requirement): readon
 
 /** True if the approvers with these ids fill every seat of some branch. A branch without seats is never met. */
 export function seatsMet(quorum: Requirement, people: readonly string[], directory: GroupDirectory): boolean {
+  if (quorum.each) return quorum.each.every((one) => seatsMet(one, people, directory));
   return branchesOf(quorum).some((branch) => {
     const filled = fillSeats(branch, people, directory).size;
     return filled > 0 && filled === seatCount(branch);
@@ -62,6 +63,7 @@ export function wouldFillSeat(
   id: string,
   directory: GroupDirectory,
 ): boolean {
+  if (quorum.each) return quorum.each.some((one) => wouldFillSeat(one, people, id, directory));
   return branchesOf(quorum).some(
     (branch) =>
       fillSeats(branch, [...people, id], directory).size > fillSeats(branch, people, directory).size,

@@ -11,6 +11,7 @@ export interface Removal {
 }
 
 export const REMOVALS: readonly Removal[] = [
+  { patterns: ['docs/reference/alarms.md#policy-file-unwritable'], changelog: 'policy-file-unwritable' },
   { patterns: ['docs/reference/alarms.md#rule-omits-methods'], changelog: 'rule-omits-methods' },
   {
     patterns: [

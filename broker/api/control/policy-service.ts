@@ -8,6 +8,7 @@ import type { PolicyCheck } from '../../../policy/load/check.ts';
 import type { PolicyEdit } from '../../audit/entry/announced-edits.ts';
 import { CONFIG_EDIT_ENTRY, EDIT_ENTRY } from '../../audit/entry/policy-author.ts';
 import { Failure } from '../../common/errors/failure.ts';
+import { takeOverrideProof } from '../../common/state-files/override-proof.ts';
 import type { ActivatePolicyRequest__Output } from '../../proto/gen/lastmile/v1/ActivatePolicyRequest.ts';
 import type { BrokerFiles } from '../../proto/gen/lastmile/v1/BrokerFiles.ts';
 import type { PolicyStage__Output } from '../../proto/gen/lastmile/v1/PolicyStage.ts';
@@ -40,16 +41,43 @@ export interface PolicyVersions {
   read(hash: string): Promise<Uint8Array | undefined>;
   /** Newest first. */
   activations(limit: number): Promise<ResponseOf<'Admin', 'ListPolicies'>['activations']>;
-  /** `content` defaults to the policy file. @throws Failure if the policy is invalid or needs no approval */
-  propose(content: Uint8Array | undefined, by: string, why: string): Promise<PolicyProposal>;
+  /** `content` defaults to the policy file. @throws Failure if the policy is invalid or outdated */
+  propose(
+    content: Uint8Array | undefined,
+    by: string,
+    why: string,
+    terms: ProposalTerms,
+  ): Promise<PolicyProposal>;
+  /** Returns the policy that a proposal was made from, unless it has been active since. */
+  baseOf(hash: string): Promise<string | undefined>;
   /** Edits the active policy and activates the result. @throws PolicyError if it is invalid; Failure */
   amend(
     edit: (active: Uint8Array) => Uint8Array,
     by: string,
     recheck: () => void,
+    why: string,
   ): Promise<{ readonly hash: string }>;
   /** @throws Failure if the policy is not stored or can no longer be activated */
-  activate(hash: string, by: string, recheck: () => void): Promise<{ readonly hash: string }>;
+  activate(
+    hash: string,
+    by: string,
+    recheck: () => void,
+    terms: ActivationTerms,
+  ): Promise<{ readonly hash: string }>;
+}
+
+/** See ProposePolicyRequest in admin.proto. */
+export interface ProposalTerms {
+  readonly base?: string;
+  readonly forOverride?: boolean;
+}
+
+export interface ActivationTerms {
+  readonly why?: string | undefined;
+  /** Set for an override. Returns true if the caller has proved access to this host for this change. */
+  readonly takeProof?:
+    | ((change: { readonly before: string; readonly after: string }) => Promise<boolean>)
+    | undefined;
 }
 
 export interface PolicyProposal {
@@ -61,15 +89,21 @@ export interface PolicyProposal {
   readonly differences: readonly string[];
   /** In a cluster, why the change needs a staged rollout. Undefined if it grants no new access. */
   readonly possibleGain?: string | undefined;
+  readonly weakened: readonly {
+    readonly rule: string;
+    readonly needs: string;
+    readonly reasons: readonly string[];
+  }[];
 }
 
 /** The cluster's replacements for some `PolicyVersions` methods. Stages are PolicyStage messages (admin.proto). */
-export interface ClusterPolicyControl extends Pick<PolicyVersions, 'read'> {
+export interface ClusterPolicyControl extends Pick<PolicyVersions, 'read' | 'baseOf'> {
   propose(
     content: Uint8Array | undefined,
     by: string,
     why: string,
     skipStages: boolean,
+    terms: ProposalTerms,
   ): Promise<PolicyProposal>;
   activate(
     hash: string,
@@ -77,6 +111,7 @@ export interface ClusterPolicyControl extends Pick<PolicyVersions, 'read'> {
     why: string,
     rollout: StagePlan | 'at-once' | undefined,
     recheck: () => void,
+    takeProof: ActivationTerms['takeProof'],
   ): Promise<{ readonly hash: string; readonly stage?: Encodable<PolicyStage__Output> | undefined }>;
   /** Applies at once. Calls `edit` again, with the new policy, after each concurrent change. */
   amend(
@@ -154,6 +189,9 @@ export function servePolicies(
     return { ...findings, ...summary };
   });
 
+  const activationWarning = (): string =>
+    [policies().voidWarning, policies().findingsWarning].filter(Boolean).join('; ');
+
   serve('Admin', 'ReloadPolicy', async (_request, permission) => {
     const before = policies().current.hash;
     const { value, leafIndex } = await change(permission, {}, () => policies().reload());
@@ -161,7 +199,7 @@ export function servePolicies(
     const gains = policies().gainsOf(value.hash)?.operator;
     return {
       policyHash: value.hash,
-      warning: [policies().voidWarning, policies().findingsWarning].filter(Boolean).join('; '),
+      warning: activationWarning(),
       gains: gains && firstGains(gains),
       unchanged: value.hash === before,
       log: position(leafIndex),
@@ -207,6 +245,7 @@ export function servePolicies(
       policyHash: wanted,
       content,
       inForce: wanted === active,
+      base: wanted === active ? '' : await (clusterPolicy ?? policies()).baseOf(wanted),
       ...(policies().isHeld && { recoveryHold: true }),
       ...(files && { files }),
     };
@@ -218,27 +257,37 @@ export function servePolicies(
   }));
 
   serve('Admin', 'ProposePolicy', async (request, permission) => {
-    const { content, reason, atOnce } = request;
+    const { content, reason, atOnce, base, forOverride } = request;
     requireReason(reason);
-    const offered = content.length === 0 ? {} : { policy: sha256Name(content) };
-    const { value, leafIndex } = await change(permission, { ...offered, why: reason }, () =>
-      (clusterPolicy ?? policies()).propose(
-        content.length === 0 ? undefined : content,
-        permission.caller.identity.spiffeId.id,
-        reason,
-        atOnce,
-      ),
+    if (base !== '') requireHash(base);
+    const text = content.length === 0 ? undefined : content;
+    const by = permission.caller.identity.spiffeId.id;
+    const { value, leafIndex } = await change(
+      permission,
+      { ...(text && { policy: sha256Name(text) }), why: reason },
+      () =>
+        clusterPolicy?.propose(text, by, reason, atOnce, { base, forOverride }) ??
+        policies().propose(text, by, reason, { base, forOverride }),
     );
-    const { policyHash, approval, isApproved, differences, possibleGain } = value;
+    const { policyHash, approval, isApproved, differences, possibleGain, weakened } = value;
     return {
       policyHash,
       approval,
       approved: isApproved,
       possibleGain,
+      weakened,
       differences: firstLines(differences),
       log: position(leafIndex),
     };
   });
+
+  function proofTaker(secret: string): ActivationTerms['takeProof'] {
+    if (secret === '') return undefined;
+    return async (hashes) => {
+      const directory = (await brokerFiles?.())?.stateDirectory;
+      return directory !== undefined && takeOverrideProof(directory, hashes, secret);
+    };
+  }
 
   serve('Admin', 'ActivatePolicy', async (request, permission) => {
     const { policyHash, reason } = request;
@@ -249,17 +298,26 @@ export function servePolicies(
       throw new Failure('REQUEST_INVALID', NOT_CLUSTERED);
     const by = permission.caller.identity.spiffeId.id;
     const before = policies().current.hash;
+    const takeProof = proofTaker(request.override);
     const wasHeld = policies().isHeld === true;
     const { value, leafIndex } = await change<Awaited<ReturnType<ClusterPolicyControl['activate']>>>(
       permission,
       { policy: policyHash, why: reason },
       () =>
-        clusterPolicy?.activate(policyHash, by, reason, rollout, permission.recheck) ??
-        policies().activate(policyHash, by, permission.recheck),
+        clusterPolicy?.activate(policyHash, by, reason, rollout, permission.recheck, takeProof) ??
+        policies().activate(policyHash, by, permission.recheck, { why: reason, takeProof }),
     );
     const gains = reportedGains(policies(), { before, after: value.hash }, 'operator');
     const unchanged = value.hash === before && value.stage === undefined && !wasHeld;
-    return { policyHash: value.hash, stage: value.stage, gains, unchanged, log: position(leafIndex) };
+    const warning = unchanged ? '' : activationWarning();
+    return {
+      policyHash: value.hash,
+      stage: value.stage,
+      gains,
+      unchanged,
+      warning,
+      log: position(leafIndex),
+    };
   });
 
   serve('Admin', 'GetPolicyStage', () => {

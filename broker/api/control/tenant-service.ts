@@ -128,7 +128,7 @@ export function serveTenants({ serve, change, position }: OperatorMethods, servi
     try {
       const { recheck } = permission;
       const next = await (clusterPolicy?.amend(edit, by, why, recheck) ??
-        policies().amend(edit, by, recheck));
+        policies().amend(edit, by, recheck, why));
       changes.set(file.tenant, [...recent, performance.now()]);
       const gains = reportedGains(policies(), { before, after: next.hash }, reader);
       return { policyHash: next.hash, gains, unchanged: next.hash === before };

@@ -7,6 +7,7 @@
  * written to its original log.
  */
 
+import { quorumForWeakening } from '../../../policy/decide/rule-quorum.ts';
 import { contextOf } from '../../../policy/names/request-context.ts';
 import type { ApprovalPolicy, ApproverKey, Quorum } from '../../../policy/quorum.ts';
 import { decodeInputs, recordedEncryption } from '../../../policy/replay/replay-inputs.ts';
@@ -554,12 +555,17 @@ function tally(
   }
 }
 
-/** The approval must also meet the quorum of a rule that the use was joined with. */
+/** The approval must also meet the quorum of a rule that the use was joined with, or that a change weakened. */
 function quorumOfUse(
   rule: string,
   entry: LoggedValue,
   policy: NonNullable<UseEvidence['policy']>,
 ): Quorum | undefined {
+  const { weakened } = asObject(entry['detail']);
+  if (entry['kind'] === 'policy' && Array.isArray(weakened)) {
+    const quorums = [rule, ...weakened].flatMap((id) => policy.quorumOf(String(id)) ?? []);
+    return quorumForWeakening(quorums.map((quorum) => ({ quorum })));
+  }
   const own = policy.quorumOf(rule);
   const joined = [asObject(entry['inputs'])['joined'] ?? []].flat().filter((id) => id !== rule);
   const [other] = joined.flatMap((id) => policy.quorumOf(String(id)) ?? []);

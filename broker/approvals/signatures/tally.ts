@@ -5,6 +5,7 @@ import { spiffeIdOrUndefined } from '../../../policy/rule/scope.ts';
 import {
   branchesOf,
   type GroupDirectory,
+  isMember,
   nearestBranch,
   openSeats,
   seatCount,
@@ -172,15 +173,40 @@ export function countingVotes(
 export function meetsQuorum(counting: readonly CastVote[], quorum: Quorum, groups: GroupDirectory): boolean {
   if (!Number.isSafeInteger(quorum.approvals)) return false;
   if (quorum.approvals < 1) return false;
+  if (quorum.each)
+    return quorum.each.every((one) => meetsQuorum(votesIn(one, counting, groups), one, groups));
   if (isThreshold(quorum)) return counting.length >= quorum.approvals;
   return seatsMet(quorum, approversOf(counting), groups);
 }
 
+/** Returns the votes that count in one quorum of `each`. */
+function votesIn(quorum: Quorum, counting: readonly CastVote[], groups: GroupDirectory): CastVote[] {
+  return counting.filter(
+    ({ approver, key }) => isMember(approver, quorum, groups) && quorum.methods.includes(key.method),
+  );
+}
+
 /** Returns how far `counting` is from the quorum, for display. */
 export function tallySeats(counting: readonly CastVote[], quorum: Quorum, groups: GroupDirectory): SeatTally {
+  if (quorum.each)
+    return sumOf(quorum.each.map((one) => seatTally(votesIn(one, counting, groups), one, groups)));
   if (isThreshold(quorum)) {
     return { approvals: counting.length, needed: quorum.approvals, openSeats: [], openBranches: [] };
   }
+  return seatTally(counting, quorum, groups);
+}
+
+function sumOf(tallies: readonly SeatTally[]): SeatTally {
+  const open = tallies.flatMap((one) => one.openSeats);
+  return {
+    approvals: tallies.reduce((sum, { approvals }) => sum + approvals, 0),
+    needed: tallies.reduce((sum, { needed }) => sum + needed, 0),
+    openSeats: open,
+    openBranches: open.length === 0 ? [] : [open],
+  };
+}
+
+function seatTally(counting: readonly CastVote[], quorum: Quorum, groups: GroupDirectory): SeatTally {
   const people = approversOf(counting);
   const branches = branchesOf(quorum);
   const { index, branch, seated } = nearestBranch(branches, people, groups);
@@ -198,6 +224,12 @@ export function votesToCite(
   quorum: Quorum,
   groups: GroupDirectory,
 ): { readonly counting: readonly CastVote[]; readonly seats?: readonly number[]; readonly branch?: number } {
+  if (quorum.each) {
+    const cited = quorum.each.flatMap(
+      (one) => votesToCite(votesIn(one, counting, groups), one, groups).counting,
+    );
+    return { counting: counting.filter((vote) => cited.includes(vote)) };
+  }
   if (isThreshold(quorum)) return { counting: counting.slice(0, quorum.approvals) };
   const { index, seated } = nearestBranch(sortedBranches(branchesOf(quorum)), approversOf(counting), groups);
   return {

@@ -25,6 +25,7 @@ export const CAUSE_HINTS: Readonly<Record<Cause, string>> = {
 
   'changed-concurrently': 'another change came first: repeat the command if you still need it',
   'change-in-progress': 'wait until the earlier change has ended, and then repeat the command',
+  'proposal-outdated': `make the change again, starting from the active policy: ${lastmile`policy show`} prints it`,
   'nothing-to-do': 'check the names and selectors in the command, and whether the change has already ended',
   'change-rejected': `correct the change and submit it again; ${STATUS} lists the members, and ${lastmile`policy show`} prints any quorum under \`governance\``,
   'setting-conflict': `change the request, or have an operator correct the setting; ${commandName('config check')} and ${commandName('policy check')} validate an edited file`,

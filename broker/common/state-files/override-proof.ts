@@ -5,8 +5,7 @@
 
 import { hash, randomUUID } from 'node:crypto';
 import { rm, unlink, writeFile } from 'node:fs/promises';
-import { join } from 'node:path';
-import { STATE_FILES } from './table.ts';
+import { statePath } from './names.ts';
 
 /** The hashes of the active policy and of its replacement. */
 interface Change {
@@ -46,6 +45,5 @@ export async function takeOverrideProof(
 }
 
 function proofPath(stateDirectory: string, { before, after }: Change, secret: string): string {
-  const digest = hash('sha256', `${before} ${after} ${secret}`);
-  return join(stateDirectory, STATE_FILES.overrideProof.name.replace('<hex>', digest));
+  return statePath(stateDirectory, 'overrideProof', hash('sha256', `${before} ${after} ${secret}`));
 }

@@ -13,6 +13,7 @@ import {
   PENDING_ENCRYPTIONS,
   PIN_DATES,
   PIN_NOTICE,
+  PROPOSALS,
   RECOVERY_HOLD,
   RELEASE_SKEW,
   RENEWAL_LIFETIMES,
@@ -63,7 +64,7 @@ export const STATE_FILES = {
     name: 'policies/recovery.json',
     kind: 'json',
     schema: RECOVERY_HOLD,
-    holds: 'The policies that were superseded before a recovery.',
+    holds: 'The superseded policies that the policy file may still have, after a recovery or an activation.',
     missing: { isOn: false, earlier: [] },
     ifMissing: 'The broker applies the policy file, even a superseded one.',
     damaged: {
@@ -74,6 +75,21 @@ export const STATE_FILES = {
     ifDamaged: 'The broker refuses to start.',
     isCarried: true,
     because: 'A new audit log does not name the earlier policies.',
+  },
+  proposals: {
+    name: 'policies/proposals.json',
+    kind: 'json',
+    schema: PROPOSALS,
+    holds: 'The policy that each proposal of a standalone broker was made from.',
+    missing: [],
+    ifMissing: 'An outdated proposal can be activated, like an earlier policy.',
+    damaged: {
+      action: 'throw',
+      message: (path) => `${path} is damaged or unreadable: delete it, and make each pending change again`,
+    },
+    ifDamaged: 'The broker refuses to propose a policy, or to activate one by its hash.',
+    isCarried: true,
+    because: 'The backup has the proposals too.',
   },
   bundles: {
     name: 'bundles',

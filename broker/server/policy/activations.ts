@@ -10,6 +10,7 @@ import { BOUNDS } from '../../audit/entry/entry-format.ts';
 import { type Authorship, authorshipOf, EDIT_ENTRY, isAnnounced } from '../../audit/entry/policy-author.ts';
 import { StateError } from '../../state/sqlite/database.ts';
 import { acceptLogStep, RESTORE_OR_ACCEPT_LOG, StartRefusal } from '../../state/start-refusal.ts';
+import type { Weakening } from '../../state/tables/activation-rows.ts';
 import type { KnownPolicies, KnownPolicy } from '../../state/tables/policy-rows.ts';
 import type { PolicyHistoryStore } from './history.ts';
 import { type OverlapMark, overlapMarkIn } from './overlap-mark.ts';
@@ -72,6 +73,8 @@ interface PolicyActivation extends Authorship {
 export interface ActivationNote {
   /** The operator's SPIFFE ID, or empty for a file change. */
   readonly by: string;
+  readonly why?: string | undefined;
+  readonly weakening?: Weakening | undefined;
   readonly differences: readonly string[];
   /** The number of lines already omitted from `differences`. */
   readonly furtherDifferences?: number;
@@ -101,13 +104,15 @@ export function activationEntry(
   edited: EditNote = {},
 ): EntryDraft {
   const { before, policy, differences, furtherDifferences = 0, by, approval, cluster } = activation;
-  const { lastingOverlaps } = activation;
+  const { lastingOverlaps, why, weakening } = activation;
   const detail = {
     before,
     after: policy.hash,
     rules: policy.ruleCount,
     ...edited,
     ...(by === '' ? {} : { by }),
+    ...(why ? { why } : {}),
+    ...weakening,
     ...(policy.governance === undefined ? {} : { governed: true }),
     ...(approval === undefined ? {} : { approval: approval.record }),
     ...(lastingOverlaps === undefined ? {} : { lastingOverlaps }),

@@ -13,6 +13,7 @@ import {
   type StoredText,
 } from '../../../policy/diff/lasting-overlaps.ts';
 import { isWithinOneTenant } from '../../../policy/diff/tenant-diff.ts';
+import { weakenedQuorums } from '../../../policy/diff/weakened-quorums.ts';
 import { planCarry } from '../../../policy/load/carry.ts';
 import { type ActivePolicy, readActivePolicy, readPolicyChange } from '../../../policy/load/change.ts';
 import type { PolicyOptions } from '../../../policy/load/load.ts';
@@ -129,6 +130,7 @@ function compared(
       ...introducedTerms(active.loaded, next.loaded),
       ...(carry.needsLinks ? (['carried counts'] as const) : []),
     ],
+    weakened: active.loaded.governance ? [] : weakenedQuorums(active, next, options.now),
     counts: { links: carry.links, retired: carry.retired },
     gains: { operator: gains, tenant: isWithin ? gains : anonymousGainsOf(result.diff) },
     ...(voids.length > 0 && { voidWarning: voidWarning(voids) }),

@@ -42,7 +42,7 @@ export function changeToRead(
     bytes,
     before,
     wasActive: latest !== active && latest === policyHash(bytes),
-    mayHaveBeenActive: hold.isOn,
+    mayHaveBeenActive: hold.isAfterRecovery,
     options: { ...given, countHistory: counts?.history(given.now) },
     several: severalKeys?.(),
   };

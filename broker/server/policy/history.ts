@@ -2,14 +2,16 @@
 
 import { createHash } from 'node:crypto';
 import { access, constants, mkdir, readdir, readFile, realpath, rm, stat } from 'node:fs/promises';
-import { dirname, join } from 'node:path';
+import { basename, dirname, join } from 'node:path';
 import { MAX_POLICY_BYTES } from '../../../policy/load/load.ts';
 import { PolicyError } from '../../../policy/source/source-issue.ts';
-import { Failure } from '../../common/errors/failure.ts';
 import { deniedMessage } from '../../common/fs/file-content.ts';
 import { isLeftover, replaceFile, syncDirectory } from '../../common/fs/replace-file.ts';
+import { loadStateFile } from '../../common/state-files/load.ts';
+import { STATE_FILES } from '../../common/state-files/table.ts';
 import { InputFileError } from '../../common/text/decode.ts';
 import { readBytes } from '../../common/text/read-file.ts';
+import { StateError } from '../../state/sqlite/database.ts';
 import type { Port } from '../../state/sqlite/port.ts';
 
 /** Returns `sha256:<hex>` of a policy file's bytes, which identifies it in decisions, audit entries and the history. */
@@ -22,6 +24,9 @@ const SUFFIX = '.yaml';
 const PROPOSED_SUFFIX = '.proposed.yaml';
 /** Limit on stored proposals that were never activated. */
 const MAX_PROPOSED = 64;
+/** A base outlasts its proposal's file, because an earlier policy may have the same text. */
+const MAX_BASES = 1024;
+const BASES_FILE = basename(STATE_FILES.proposals.name);
 
 export type PolicyHistoryStore = Port<PolicyHistory>;
 
@@ -60,6 +65,26 @@ export class PolicyHistory {
     }
     await rm(join(this.#directory, fileName(hash, PROPOSED_SUFFIX)), { force: true });
     return hash;
+  }
+
+  /** Returns the policy that a proposal was made from, unless it has been active since. @throws StateError */
+  async baseOf(hash: string): Promise<string | undefined> {
+    return (await this.#bases()).find((one) => one.hash === hash)?.base;
+  }
+
+  /** Durable on return. Calls must not overlap. @param base undefined once the proposal is active */
+  async setBase(hash: string, base: string | undefined): Promise<void> {
+    const all = await this.#bases();
+    const bases = all.filter((one) => one.hash !== hash);
+    if (base !== undefined) bases.push({ hash, base });
+    else if (bases.length === all.length) return;
+    await replaceFile(join(this.#directory, BASES_FILE), `${JSON.stringify(bases.slice(-MAX_BASES))}\n`);
+  }
+
+  #bases() {
+    return loadStateFile(STATE_FILES.proposals, join(this.#directory, BASES_FILE), {
+      errorClass: StateError,
+    });
   }
 
   /** Stores a proposal durably for approval and activation, evicting the oldest ones. */
@@ -145,12 +170,7 @@ export async function writePolicyFile(
   return isKept ? undefined : hash;
 }
 
-/** Call this before auditing a change, because the file is often mounted read-only. @throws Failure CONFLICT */
+/** @throws if the file cannot be replaced, as on a read-only mount */
 export async function requireWritable(file: string): Promise<void> {
-  try {
-    await access(dirname(await realpath(file)), constants.W_OK);
-  } catch (cause) {
-    const why = 'the broker cannot write its policy file: send the change to the team that deploys that file';
-    throw new Failure('CONFLICT', why, { because: 'setting-conflict', cause });
-  }
+  await access(dirname(await realpath(file)), constants.W_OK);
 }

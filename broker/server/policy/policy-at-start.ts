@@ -15,7 +15,7 @@ interface StartContext extends ChangeContext {
   readonly history: Pick<PolicyHistoryStore, 'read'>;
 }
 
-interface StartingChange extends Partial<Pick<PolicyReadResult, 'differences' | 'counts'>> {
+interface StartingChange extends Partial<Pick<PolicyReadResult, 'differences' | 'counts' | 'weakened'>> {
   readonly mark: OverlapMark;
 }
 
@@ -38,10 +38,11 @@ export async function checkAtStart(
   const read = context.readPolicy ?? readPolicy;
   const reading = await read({ ...change, lastingOverlaps: last?.lastingOverlaps });
   if (reading.loaded.issues.length > 0) throw new PolicyError(reading.loaded.issues);
-  return { differences: reading.differences, counts: reading.counts, mark: reading.lastingOverlaps };
+  const { differences, counts, weakened } = reading;
+  return { differences, counts, weakened, mark: reading.lastingOverlaps };
 }
 
-/** Returns the policy file, or the stored policy if a recovery holds the file back. @throws StateError */
+/** Returns the policy file, or the stored policy if the file is held back. @throws StateError */
 export async function fileUnlessHeld(
   { file, history, hold }: Pick<StartContext, 'file' | 'history' | 'hold'>,
   active = '',

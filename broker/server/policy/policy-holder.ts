@@ -10,7 +10,7 @@ import { describeCheck, type PolicyCheck } from '../../../policy/load/check.ts';
 import type { KnownNames } from '../../../policy/load/lint-rules.ts';
 import { type LoadedPolicy, loadPolicy, MAX_POLICY_BYTES } from '../../../policy/load/load.ts';
 import { formatSourceIssue, PolicyError, type SourceIssue } from '../../../policy/source/source-issue.ts';
-import type { PolicyProposal } from '../../api/control/policy-service.ts';
+import type { ActivationTerms, PolicyProposal, ProposalTerms } from '../../api/control/policy-service.ts';
 import { loadPolicyCode } from '../../api/wire/certificate-code.ts';
 import type { ChangeApprovals, Clearance } from '../../approvals/governed-change.ts';
 import { AnnouncedEdits, type PolicyEdit } from '../../audit/entry/announced-edits.ts';
@@ -42,13 +42,7 @@ import {
   type WithFirstFindings,
   withFirstFindings,
 } from './first-findings.ts';
-import {
-  type PolicyHistoryStore,
-  policyHash,
-  readPolicyFile,
-  requireWritable,
-  writePolicyFile,
-} from './history.ts';
+import { type PolicyHistoryStore, policyHash, readPolicyFile, writePolicyFile } from './history.ts';
 import { LastingOverlaps, type OverlapMark, withOverlaps } from './overlap-mark.ts';
 import { checkAtStart, fileUnlessHeld, keepIfLost } from './policy-at-start.ts';
 import {
@@ -58,6 +52,7 @@ import {
   type PolicyRequest,
   type PolicyTarget,
   proposePolicy,
+  requireCurrentBase,
   rethrowAsInvalidRequest,
 } from './policy-pipeline.ts';
 import {
@@ -69,6 +64,7 @@ import {
 } from './reader.ts';
 import { heldFileMessage } from './recovery-hold.ts';
 import { FileRefusal, fallbackAlarm, type RefusalCause, refusalAlarm } from './refusal-alarms.ts';
+import { weakeningNote } from './weakening.ts';
 
 interface PolicyHolderOptions extends ChangeContext {
   readonly history: PolicyHistoryStore;
@@ -76,7 +72,7 @@ interface PolicyHolderOptions extends ChangeContext {
   /** Records the active policy in the state, independently of the audit log. */
   readonly store: PolicyStore;
   readonly counts?: CountKeeper | undefined;
-  /** Provides the approvals that governance requires. Without it, a governed policy cannot change. */
+  /** Without it, a change that needs votes is refused. */
   readonly approvals?: (() => ChangeApprovals | undefined) | undefined;
   /** A policy precompiled by the new process during an upgrade. Used if it turns out to be the active one. */
   readonly compiled?: CompiledPolicy | undefined;
@@ -119,12 +115,12 @@ const DAY_MS = 86_400_000;
  * Applies changes one at a time. An invalid file leaves the old policy active, and is audited and shown in `status`.
  * Under `governance` the file is ignored, even across restarts: a replacement must be proposed, approved and
  * activated by hash. A cluster also ignores the file: `cluster/` decides and calls `adopt`.
- * After a recovery, `RecoveryHold` keeps a file with a superseded policy from being applied.
+ * `RecoveryHold` keeps a file with a superseded policy from being applied.
  */
 export class PolicyHolder {
   #options: PolicyHolderOptions;
   #policy: PolicySet;
-  /** The last activation in the audit log. It differs from `#policy` if writing the file failed afterwards. */
+  /** The last activation in the audit log. */
   #recorded: KnownPolicy | undefined;
   #edits = new AnnouncedEdits();
   #seenHash: string;
@@ -134,11 +130,9 @@ export class PolicyHolder {
   #clusterHash: string | undefined;
   /** Hash of the previous policy. A file that still contains it may be overwritten with the cluster's policy. */
   #superseded: string | undefined;
-  /** In a cluster, the file's hash at startup, or when it last had the active policy. */
-  #uneditedHash: string | undefined;
+  /** The file's hash when `reload` last judged it. An activation supersedes that content, and no later edit. */
+  #fileHash: string;
   #refusal: { readonly id: RefusalCause; readonly message: string } | undefined;
-  /** Why the last activated policy could not be written to the file, or empty. */
-  #writeError = '';
   #loadedAt = new Date().toISOString();
   #watched: WatchedFiles | undefined;
   #reloadTimer: NodeJS.Timeout | undefined;
@@ -159,6 +153,7 @@ export class PolicyHolder {
     this.#options = options;
     this.#policy = compiled.policy;
     this.#seenHash = compiled.policy.hash;
+    this.#fileHash = options.hold.dismissed ?? compiled.policy.hash;
     this.#tolerated = toleratedBy(compiled);
     this.#overlaps = new LastingOverlaps(compiled);
   }
@@ -190,11 +185,12 @@ export class PolicyHolder {
     holder.#edits = await readAnnouncedEdits(options.audit.reader);
     holder.#superseded = last?.hash;
     if (last?.hash !== policy.hash || last.lastingOverlaps !== lastingOverlaps) {
-      const note = shared?.note ?? { differences: change?.differences ?? [], by: '' };
+      const weakening = weakeningNote(change?.weakened ?? [], true);
+      const note = shared?.note ?? { differences: change?.differences ?? [], by: '', weakening };
       await holder.counts?.keep(change?.counts);
       await holder.#record({ ...note, before: last?.hash ?? '', policy, lastingOverlaps });
     }
-    const mayDiffer = governed !== undefined || holder.isHeld;
+    const mayDiffer = governed !== undefined || options.hold.isOn;
     if (shared === undefined && mayDiffer) await holder.#checkFile();
     return holder;
   }
@@ -219,6 +215,11 @@ export class PolicyHolder {
 
   get current(): PolicySet {
     return this.#policy;
+  }
+
+  /** The hash of the policy that a change replaces. A canary enforces a staged policy instead. */
+  get baseHash(): string {
+    return this.#clusterHash ?? this.#policy.hash;
   }
 
   get loadedAt(): string {
@@ -259,7 +260,7 @@ export class PolicyHolder {
 
   /** True from a recovery until the file has the active policy. Meanwhile the file cannot bring back an earlier one. */
   get isHeld(): boolean {
-    return this.#options.hold.isOn;
+    return this.#options.hold.isAfterRecovery;
   }
 
   /** True if a recovery could not make the latest policy active. No workload is served until an operator decides. */
@@ -318,6 +319,7 @@ export class PolicyHolder {
         if (hash === policy.hash) await this.#endHold();
         this.#refusal = undefined;
         this.#seenHash = hash;
+        this.#fileHash = hash;
         return policy;
       } catch (cause) {
         if (cause instanceof AuditError) {
@@ -331,6 +333,7 @@ export class PolicyHolder {
         }
         this.#refusal = cause instanceof FileRefusal ? cause : { id: 'policy-file-invalid', message: why };
         this.#seenHash = hash;
+        if (hash !== '') this.#fileHash = hash;
         throw new Failure('REQUEST_INVALID', `policy refused, the previous policy stays active: ${why}`, {
           cause,
         });
@@ -339,20 +342,16 @@ export class PolicyHolder {
   }
 
   async #applyFile(bytes: Uint8Array, hash: string): Promise<PolicySet> {
-    if (this.#clusterHash !== undefined) {
-      const isCurrent = hash === this.#clusterHash || hash === this.#policy.hash;
-      if (isCurrent || this.#uneditedHash === undefined) this.#uneditedHash = hash;
-      if (!isCurrent && !(await this.#isLeftBehind(hash))) {
-        await this.#requireValid(bytes);
-        throw new FileRefusal('policy-file-differs-from-cluster', CLUSTER_FILE_MESSAGE);
-      }
-      return this.#policy;
-    }
     const { hold, history } = this.#options;
+    if (this.#clusterHash !== undefined) {
+      if ([this.#clusterHash, this.#policy.hash, hold.dismissed].includes(hash)) return this.#policy;
+      await this.#requireValid(bytes);
+      throw new FileRefusal('policy-file-differs-from-cluster', CLUSTER_FILE_MESSAGE);
+    }
     if (hold.holds(hash, this.#policy.hash)) {
+      if (hash === hold.dismissed) return this.#policy;
       // The recovery may have known only the hash, and an activation by hash needs the text.
       await history.keep(bytes);
-      if (hold.isDismissed(hash)) return this.#policy;
       throw new FileRefusal(
         'policy-file-held',
         heldFileMessage(hash, this.#policy.hash, this.#policy.governance !== undefined),
@@ -363,7 +362,8 @@ export class PolicyHolder {
       await this.#requireValid(bytes);
       throw new FileRefusal('policy-file-needs-approval', GOVERNED_FILE_MESSAGE);
     }
-    return this.#replaceBy({ bytes, by: '' });
+    // Whoever can change the file has access to the host.
+    return this.#replaceBy({ bytes, by: '', takeProof: async () => true });
   }
 
   /** A file that cannot be proposed must not be offered for activation. @throws PolicyError */
@@ -409,17 +409,6 @@ export class PolicyHolder {
       );
   }
 
-  /** True if the file has an earlier policy only because the broker cannot update it, as with a ConfigMap. */
-  async #isLeftBehind(hash: string): Promise<boolean> {
-    const { file, history } = this.#options;
-    if (hash !== this.#uneditedHash) return false;
-    if ((await history.read(hash)) === undefined) return false;
-    return requireWritable(file).then(
-      () => false,
-      () => true,
-    );
-  }
-
   /** The counts, approvals and overlaps that activating the current policy ended. It is kept because the file watcher usually precedes `policy reload`. */
   get voidWarning(): string | undefined {
     return this.#voided?.hash === this.#policy.hash ? this.#voided.warning : undefined;
@@ -457,18 +446,23 @@ export class PolicyHolder {
     });
   }
 
-  /** From now on the file has no effect. It is updated if it has the previous policy, or kept and reported if edited. */
-  async setClusterPolicy(hash: string): Promise<void> {
-    const { file, history, log } = this.#options;
-    const superseded = this.#clusterHash ?? this.#superseded;
+  /** From now on the file has no effect. It is replaced if it is only out of date, or kept and reported if edited. */
+  async setClusterPolicy(hash: string, wasActivated: (hash: string) => Promise<boolean>): Promise<void> {
+    const previous = this.#clusterHash;
     // Recheck a file with another hash, since it may contain a policy that was staged here until now.
-    if (hash === this.#clusterHash && this.#seenHash === hash) return;
+    if (hash === previous && this.#seenHash === hash) return;
     this.#clusterHash = hash;
+    const { file, hold, history, log } = this.#options;
+    const stale = [previous ?? this.#superseded, hold.dismissed];
     await this.#changes.enqueue(async () => {
       try {
-        const bytes = superseded === hash ? undefined : await history.read(hash);
-        if (bytes !== undefined && policyHash(await readPolicyFile(file)) === superseded)
-          await this.#writeFile(bytes);
+        const inFile = policyHash(await readPolicyFile(file));
+        if (hash === previous || hash === inFile) return;
+        // A new member may start with any earlier policy in its file, as with a ConfigMap.
+        const isStale = stale.includes(inFile) || (previous === undefined && (await wasActivated(inFile)));
+        const bytes = isStale ? await history.read(hash) : undefined;
+        if (bytes === undefined) return;
+        if (!(await this.#writeFile(bytes, inFile))) await hold.dismiss(inFile, inFile);
       } catch (error) {
         log('warn', 'policy activated, but the policy file could not be updated', { error: String(error) });
       }
@@ -534,38 +528,40 @@ export class PolicyHolder {
   }
 
   /**
-   * Stores a proposal (by default the policy file) and requests approval, which the proposer `by` cannot give.
-   * @throws Failure REQUEST_INVALID listing every error in the policy, or if no approval is required
+   * Stores a proposal (by default the policy file) and requests any approval, which the proposer `by` cannot give.
+   * @throws Failure REQUEST_INVALID listing every error in the policy; CONFLICT if it is outdated
    */
-  propose(content: Uint8Array | undefined, by: string, why = ''): Promise<PolicyProposal> {
+  propose(
+    content: Uint8Array | undefined,
+    by: string,
+    why = '',
+    terms: ProposalTerms = {},
+  ): Promise<PolicyProposal> {
     return this.#changes.enqueue(async () => {
       const bytes = content ?? (await this.readFile());
-      if (this.#policy.governance === undefined && policyHash(bytes) !== this.#policy.hash) {
-        throw new Failure('REQUEST_INVALID', 'the active policy has no `governance`: change the policy file');
-      }
-      return proposePolicy(this.#target(), { bytes, by }, why);
+      return proposePolicy(this.#target(), { ...terms, bytes, by, why });
     });
   }
 
+  baseOf(hash: string): Promise<string | undefined> {
+    return this.#options.history.baseOf(hash);
+  }
+
   /**
-   * Activates a stored policy and writes it to the file. Under `governance`, `by` must be the proposer.
-   * @throws Failure REQUEST_INVALID if it is missing or no longer valid; APPROVAL_REQUIRED until the quorum is met
+   * Activates a stored policy. If it needs votes, `by` must be the proposer.
+   * @throws Failure REQUEST_INVALID if it is missing or no longer valid; CONFLICT if it is outdated; APPROVAL_REQUIRED
    */
-  activate(hash: string, by: string, recheck?: () => void): Promise<PolicySet> {
-    return this.#changes.enqueue(async () => {
+  activate(hash: string, by: string, recheck?: () => void, terms: ActivationTerms = {}): Promise<PolicySet> {
+    return this.#afterFile(async () => {
       const bytes = await this.#options.history.read(hash);
       if (bytes === undefined)
         throw new Failure(
           'REQUEST_INVALID',
           'no policy with this hash was ever activated or proposed on this broker',
         );
+      if (hash !== this.#policy.hash) requireCurrentBase(await this.baseOf(hash), this.#policy.hash);
       try {
-        if (this.isHeld) return await this.#activateDuringHold({ bytes, by, recheck }, hash);
-        const policy = await this.#replaceBy({ bytes, by, recheck }, () => this.#writeFile(bytes));
-        this.#reportWriteError();
-        // If the write failed, the file is unchanged and `#seenHash` still describes it.
-        if (this.#writeError === '') this.#seenHash = hash;
-        return policy;
+        return await this.#supersedeFile({ ...terms, bytes, by, recheck });
       } catch (cause) {
         if (!(cause instanceof PolicyError)) throw cause;
         throw new Failure('REQUEST_INVALID', `this version can no longer be activated: ${cause.message}`, {
@@ -575,49 +571,44 @@ export class PolicyHolder {
     });
   }
 
-  #reportWriteError(): void {
-    const message = this.#writeError;
-    this.#refusal = message === '' ? undefined : { id: 'policy-file-unwritable', message };
-  }
-
-  /** The file may be read-only, because the hold keeps it from undoing the activation. */
-  async #activateDuringHold(request: PolicyRequest, hash: string): Promise<PolicySet> {
-    const { hold, log } = this.#options;
-    let inFile = policyHash(await this.readFile());
-    const policy = await this.#replaceBy(request);
-    try {
-      if (inFile !== hash) await this.#writeFile(request.bytes);
-      inFile = hash;
-    } catch (error) {
-      log('warn', 'policy activated, but the policy file could not be updated', { error: String(error) });
-    }
-    await hold.decide(inFile);
-    if (inFile === hash) await this.#endHold();
-    else if (!hold.holds(inFile, hash)) return policy;
-    this.#refusal = undefined;
-    this.#seenHash = inFile;
-    return policy;
-  }
-
   /**
-   * Edits, activates and writes the policy in one serialised step, so that concurrent edits cannot undo each other.
+   * Edits and activates the policy in one serialised step, so that concurrent edits cannot undo each other.
    * @throws PolicyError; Failure APPROVAL_REQUIRED, or CONFLICT if the file has an unapplied change
    */
-  amend(edit: (active: Uint8Array) => Uint8Array, by: string, recheck?: () => void): Promise<PolicySet> {
-    return this.#changes.enqueue(async () => {
-      const before = await readPolicyFile(this.#options.file);
-      if (policyHash(before) !== this.#policy.hash) {
+  amend(
+    edit: (active: Uint8Array) => Uint8Array,
+    by: string,
+    recheck?: () => void,
+    why = '',
+  ): Promise<PolicySet> {
+    return this.#afterFile(async () => {
+      if (this.#refusal !== undefined) {
         throw new Failure('CONFLICT', UNAPPLIED_CHANGE_MESSAGE, { because: 'change-in-progress' });
       }
-      await requireWritable(this.#options.file);
-      const bytes = edit(before);
-      const policy = await this.#replaceBy({ bytes, by, recheck }, () => this.#writeFile(bytes));
-      this.#reportWriteError();
-      if (this.#writeError !== '') return policy;
-      this.#seenHash = policy.hash;
-      await this.#endHold();
-      return policy;
+      const active = await this.#activeText();
+      if (active === undefined) throw new Failure('REQUEST_INVALID', CANNOT_COMPARE_MESSAGE);
+      return this.#supersedeFile({ bytes: edit(active), by, why, recheck });
     });
+  }
+
+  /** Queues a change behind any edit of the file that the watcher has yet to see, which it would otherwise dismiss. */
+  async #afterFile<T>(change: () => Promise<T>): Promise<T> {
+    await this.#reloadQuietly();
+    return this.#changes.enqueue(change);
+  }
+
+  /** Activates a policy through the API. The file gets it if it is writable, and is otherwise held back. */
+  async #supersedeFile(request: PolicyRequest): Promise<PolicySet> {
+    const { hold } = this.#options;
+    const policy = await this.#replaceBy(request, () => hold.dismiss(this.#fileHash, this.#policy.hash));
+    await hold.decide();
+    if (await this.#writeFile(request.bytes, this.#fileHash)) {
+      this.#fileHash = policy.hash;
+      await this.#endHold();
+    }
+    this.#seenHash = this.#fileHash;
+    this.#refusal = undefined;
+    return policy;
   }
 
   /** Under `governance`, a running broker rejects additions, which would grant a role without approval. */
@@ -666,11 +657,23 @@ export class PolicyHolder {
     });
   }
 
-  async #writeFile(bytes: Uint8Array): Promise<void> {
-    const { file, log } = this.#options;
-    const kept = await writePolicyFile(file, bytes, this.#options.history);
-    if (kept !== undefined)
-      log('warn', 'saved the previous policy file, which was never activated', { hash: kept });
+  /** Returns true if the file now has `bytes`. It stays as it is if it is read-only, or no longer has `expected`. */
+  async #writeFile(bytes: Uint8Array, expected: string): Promise<boolean> {
+    const { file, history, log } = this.#options;
+    try {
+      const found = policyHash(await readPolicyFile(file));
+      if (found === policyHash(bytes)) return true;
+      if (found !== expected) return false;
+      const kept = await writePolicyFile(file, bytes, history);
+      if (kept !== undefined)
+        log('warn', 'saved the previous policy file, which was never activated', { hash: kept });
+      return true;
+    } catch (error) {
+      log('info', 'the policy file keeps its text, which has no effect until it changes', {
+        why: String(error),
+      });
+      return false;
+    }
   }
 
   close(): void {
@@ -679,48 +682,30 @@ export class PolicyHolder {
     this.#watched?.close();
   }
 
-  /** If this throws, the active policy is unchanged. */
-  async #replaceBy(request: PolicyRequest, write?: () => Promise<void>): Promise<PolicySet> {
+  /** If this throws, the active policy is unchanged. @param holdFile runs once the change is approved */
+  async #replaceBy(request: PolicyRequest, holdFile?: () => Promise<void>): Promise<PolicySet> {
     const hash = policyHash(request.bytes);
     if (this.#clusterHash !== undefined) {
       throw new Failure('CONFLICT', 'a broker in a cluster cannot change its policy independently', {
         because: 'setting-conflict',
       });
     }
-    this.#writeError = '';
     if (hash === this.#policy.hash) {
-      await write?.();
+      await holdFile?.();
       return this.#policy;
     }
-    const activated = await activatePolicy(
-      this.#target(),
-      request,
-      (change) => (clearance) => this.#commit(change, clearance),
-    );
-    const { policy, requirement, voidWarning, overlapWarning, afreshWarning } = activated;
-    try {
-      await write?.();
-    } catch (error) {
-      if (policy.governance !== undefined && requirement !== undefined) {
-        // Under governance the audit log is authoritative, so a failed file write does not stop the activation.
-        this.#enforce(activated);
-        this.#writeError = `the policy file cannot be written and differs from the active policy: ${String(error)}`;
-        this.#options.log('warn', 'policy activated, but the policy file could not be updated', {
-          error: String(error),
-        });
-        return policy;
-      }
-      this.#recordRefusal({
-        offered: hash,
-        why: `the policy file cannot be written: ${String(error)}`.slice(0, 512),
-      });
-      throw error;
-    }
+    const activated = await activatePolicy(this.#target(), request, (change) => async (clearance) => {
+      await holdFile?.();
+      return this.#commit(change, clearance);
+    });
+    const { policy, voidWarning, overlapWarning, afreshWarning } = activated;
     this.#enforce(activated);
     this.#options.log('info', 'policy activated', { hash, rules: policy.ruleCount });
     const warning = [afreshWarning, overlapWarning, voidWarning].filter(Boolean).join('; ') || undefined;
     this.#voided = { hash, warning };
     if (warning) this.#options.log('warn', warning, { hash });
+    // A failure only makes a later rollback to this policy count as outdated.
+    await Promise.allSettled([this.#options.history.setBase(hash, undefined)]);
     return policy;
   }
 
@@ -731,20 +716,23 @@ export class PolicyHolder {
       approvals: this.#options.approvals?.(),
       isAtomic: true,
       read: async (bytes) => this.#readAgainst(bytes, await this.#activeText()),
-      keepProposed: (bytes) => this.#options.history.keepProposed(bytes),
+      keepProposed: async (bytes) => {
+        await this.#options.history.setBase(policyHash(bytes), this.#policy.hash);
+        await this.#options.history.keepProposed(bytes);
+      },
     };
   }
 
   /** The audit entry is a standalone broker's commit, so that an unaudited policy never grants access. */
   async #commit(change: PolicyChange, { approval, recheck }: Clearance): Promise<PolicyChange> {
-    const { bytes, by, policy, loaded, differences, lastingOverlaps } = change;
+    const { bytes, by, why, policy, loaded, differences, lastingOverlaps, weakening } = change;
     for (const warning of loaded.warnings)
       this.#options.log('warn', 'warning in the new policy', { what: formatSourceIssue(warning) });
     await loadPolicyCode(policy);
     await this.#options.history.keep(bytes);
     await this.counts?.keep(change.counts);
     await this.#record(
-      { before: this.#policy.hash, policy, differences, by, approval, lastingOverlaps },
+      { before: this.#policy.hash, policy, differences, by, why, approval, lastingOverlaps, weakening },
       recheck,
     );
     return change;
@@ -779,7 +767,7 @@ export class PolicyHolder {
     }
   }
 
-  /** Reports a file that differs from the active policy, in a cluster, under governance or after a recovery. */
+  /** Reports a file that differs from the active policy, in a cluster, under governance or during a hold. */
   async #checkFile(): Promise<void> {
     try {
       await this.reload();
@@ -788,9 +776,8 @@ export class PolicyHolder {
     }
   }
 
-  /** A canary enforces a staged policy, but a change replaces the cluster's. */
   #activeText(): Promise<Uint8Array | undefined> {
-    return this.#options.history.read(this.#clusterHash ?? this.#policy.hash);
+    return this.#options.history.read(this.baseHash);
   }
 
   #parse(policy: PolicyToRead): Promise<PolicyReadResult> {

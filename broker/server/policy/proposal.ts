@@ -2,11 +2,14 @@
 
 import { hash } from 'node:crypto';
 import type { PolicySet } from '../../../policy/decision.ts';
+import { GOVERNANCE_RULE } from '../../../policy/quorum.ts';
 import {
   type ChangeApprovals,
   type ChangeRequest,
   type ChangeRequirement,
+  changeHeading,
   NO_KEY,
+  POLICY_ACTIVATE,
   shownContent,
 } from '../../approvals/governed-change.ts';
 import { contentProblem } from '../../approvals/request/approval-request.ts';
@@ -15,7 +18,6 @@ import type { PolicyReadResult } from './reader.ts';
 /** Size limit as JSON. Longer text becomes an attachment to the approval request. */
 const MAX_SHOWN_BYTES = 16 * 1024;
 const MAX_ATTACHED_BYTES = 1024 * 1024;
-const POLICY_ACTIVATE = 'policy.activate';
 /** Ends the heading that approvers sign, so that approving a staged rollout does not approve an immediate one. */
 export const AT_ONCE = 'may come into force at all brokers at once, without stages';
 const TOO_LONG = 'incomplete: this text is cut at 1 MiB, so compare the two policies with `policy diff`';
@@ -24,11 +26,12 @@ const CUT = '\n(cut here: read the whole of the proposed policy)\n';
 /** Whether a stored document must have the at-once line, must lack it, or may do either. */
 type ProposedRollout = 'at-once' | 'staged' | 'any';
 
-/** True if the proposer is a tenant's owner, and the differences name something outside the tenant's file. */
+/** True if the proposer is a tenant's owner, and the text may name something outside the tenant's file. */
 export function exceedsTenantView(active: PolicySet, by: string, reading: PolicyReadResult): boolean {
-  if (reading.isWithinOneTenant) return false;
   const decision = active.decideMethod({ spiffeId: by, method: 'Admin.SetTenantPolicy' });
-  return decision.effect !== 'deny' && decision.tenant !== undefined;
+  if (decision.effect === 'deny' || decision.tenant === undefined) return false;
+  // Why a quorum is weakened may depend on the platform's rules.
+  return !reading.isWithinOneTenant || Boolean(reading.weakened?.length);
 }
 
 export function policyApprovalRequirement(change: {
@@ -43,7 +46,9 @@ export function policyApprovalRequirement(change: {
 }): ChangeRequirement {
   const { by, before, after, differences, allowance, isForApproversOnly = false } = change;
   const shown = showPolicyChange(before, after, differences, isForApproversOnly);
-  return { ...NO_KEY, requester: by, operation: POLICY_ACTIVATE, ...shown, allowance };
+  // See `replacedPolicy`.
+  const catalogEntry = allowance.rule === GOVERNANCE_RULE ? '' : before;
+  return { ...NO_KEY, catalogEntry, requester: by, operation: POLICY_ACTIVATE, ...shown, allowance };
 }
 
 /**
@@ -64,10 +69,7 @@ export async function findProposal(
   return matching[0] ?? fresh;
 }
 
-/**
- * Returns the rollout that a document asks for, or undefined if the document is not for this change. The two hashes tie
- * an approval to this exact change, and void it after any other.
- */
+/** Returns the rollout that a document asks for, or undefined if the document is not for this change. */
 export function documentedRollout(
   document: ChangeRequest,
   { by, before, after }: { readonly by: string; readonly before: string; readonly after: string },
@@ -85,10 +87,6 @@ function documentText({ content, attachment }: ChangeRequest): string {
   if (content.kind !== 'attached') return '';
   if (contentProblem(content, attachment) !== undefined) return '';
   return Buffer.from(attachment ?? []).toString();
-}
-
-function changeHeading(before: string, after: string): string {
-  return `in force: ${before}\nproposed: ${after}\n`;
 }
 
 function showPolicyChange(

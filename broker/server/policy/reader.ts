@@ -6,6 +6,7 @@ import { compileLoadedPolicy, policySetOf } from '../../../policy/decide/compile
 import { RuleTable } from '../../../policy/decide/rule-table.ts';
 import type { PolicySet } from '../../../policy/decision.ts';
 import type { GainsByReader } from '../../../policy/diff/gains.ts';
+import type { WeakenedQuorum } from '../../../policy/diff/weakened-quorums.ts';
 import { RuleCompactor } from '../../../policy/load/compact-rules.ts';
 import type { CountHistory } from '../../../policy/load/counts.ts';
 import { type LoadedPolicy, loadPolicy, type PolicyOptions } from '../../../policy/load/load.ts';
@@ -59,6 +60,8 @@ export interface PolicyReadResult extends WithFirstFindings {
   readonly introduced?: ReturnType<typeof introducedTerms>;
   /** Set if `isCompared`. */
   readonly gains?: GainsByReader;
+  /** Set if `isCompared`. Empty under `governance`, whose votes replace theirs. */
+  readonly weakened?: readonly WeakenedQuorum[] | undefined;
   /** Access that the change may grant. With `asksForGain` and `isCompared`, its absence proves that there is none. */
   readonly possibleGain?: string;
 }

@@ -1,6 +1,6 @@
 /**
- * Keeps a stale policy file from undoing policy changes after a recovery. A recovery begins the hold, which lasts until
- * the file has the active policy. Meanwhile only an activation by hash brings an earlier policy back.
+ * Keeps a stale policy file from undoing policy changes. A recovery or an activation through the API begins the hold,
+ * which lasts until the file has the active policy. Meanwhile only an activation by hash brings a held policy back.
  */
 
 import { basename, join } from 'node:path';
@@ -35,16 +35,23 @@ export class RecoveryHold {
     return this.#record.isOn;
   }
 
+  get isAfterRecovery(): boolean {
+    return this.isOn && !this.#record.isByActivation;
+  }
+
+  /** The hash of a file that is stale by an operator's choice, and so raises no alarm. */
+  get dismissed(): string | undefined {
+    return this.#record.dismissed;
+  }
+
   /** True if a file with the policy `file` must not replace `active`. */
   holds(file: string, active: string): boolean {
     if (!this.isOn) return false;
     if (file === active) return false;
     if (file === this.latest(active)) return false;
-    return this.#record.earlier.includes(file);
-  }
-
-  isDismissed(file: string): boolean {
-    return file === this.#record.dismissed;
+    const { earlier, replaced = [], dismissed } = this.#record;
+    if (this.isAfterRecovery) return earlier.includes(file);
+    return file === dismissed || replaced.includes(file);
   }
 
   /** Returns the policy that should be active, which is `active` itself unless that is a fallback. */
@@ -59,9 +66,25 @@ export class RecoveryHold {
     return this.#store({ isOn: true, earlier, fallback: latest === active ? undefined : { active, latest } });
   }
 
-  /** Records that an operator has chosen the active policy, although the file may still have `dismissed`. */
-  async decide(dismissed?: string): Promise<void> {
-    if (this.isOn) await this.#store({ isOn: true, earlier: this.#record.earlier, dismissed });
+  /**
+   * Call it before the API replaces `active`, so that no crash can leave `file` to undo that. `earlier` gets both,
+   * because the previous release holds only those.
+   */
+  async dismiss(file: string, active: string): Promise<void> {
+    const { earlier, replaced = [] } = this.#record;
+    await this.#store({
+      ...this.#record,
+      isOn: true,
+      isByActivation: !this.isAfterRecovery,
+      earlier: [...new Set([...earlier, file, active])],
+      replaced: [...new Set([...replaced, active])],
+      dismissed: file,
+    });
+  }
+
+  /** Records that an operator has chosen the active policy. */
+  async decide(): Promise<void> {
+    if (this.#record.fallback) await this.#store({ ...this.#record, fallback: undefined });
   }
 
   /** Call it when the file has `active`. A fallback still awaits its decision. */
@@ -82,7 +105,7 @@ const activation = (hash: string): string => lastmile`policy activate --hash ${h
 export function heldFileMessage(file: string, active: string, isGoverned: boolean): string {
   const approval = isGoverned ? `${lastmile`policy propose --reason '…'`} and, once it is approved, ` : '';
   return [
-    'the policy file has a policy that was superseded before the recovery: do not edit it, which would bring back its old rules',
+    'the policy file has a policy that was superseded: do not edit it, which would bring back its old rules',
     `to keep the stored policy, run ${activation(active)}`,
     `to return to the file's policy, run ${approval}${activation(file)}`,
   ].join('\n');
@@ -90,6 +113,6 @@ export function heldFileMessage(file: string, active: string, isGoverned: boolea
 
 export function nothingToServeError(path: string, latest: string): StateError {
   return new StateError(
-    `${path} has a policy that was superseded before the recovery, and no stored policy is active: put the text of ${latest} into that file (the policies directory of the state or of a backup may have it), or add a comment to the file to activate its old rules deliberately`,
+    `${path} has a policy that was superseded, and no stored policy is active: put the text of ${latest} into that file (the policies directory of the state or of a backup may have it), or add a comment to the file to activate its old rules deliberately`,
   );
 }

@@ -9,8 +9,7 @@ const CAUSES = {
   'policy-file-invalid': 'is invalid or unreadable',
   'policy-file-needs-approval': 'needs approval',
   'policy-file-differs-from-cluster': 'cannot change it',
-  'policy-file-held': 'was superseded before the recovery',
-  'policy-file-unwritable': 'could not be updated',
+  'policy-file-held': 'was superseded',
 } satisfies Partial<Record<AlarmId, string>>;
 
 export type RefusalCause = keyof typeof CAUSES;
@@ -72,24 +71,15 @@ function remedyOf(id: RefusalCause, refused: RefusedFile): Remedy {
         },
         ...apply(refused),
       ];
-    case 'policy-file-unwritable':
-      return overwrite(file);
   }
 }
 
 /** A standalone broker writes an activated policy to the file, and keeps the text that this replaces. */
 function revert({ file, active, isShared }: RefusedFile): Remedy {
-  if (isShared) return overwrite(file);
+  if (!isShared) return [{ command: activation(active), when: KEEP, note: 'replace or dismiss the file' }];
   return [
-    { command: activation(active), when: KEEP, note: 'write it back to the file' },
-    ...overwrite(file, 'the broker cannot write the file'),
-  ];
-}
-
-function overwrite(file: string, when: string = KEEP): Remedy {
-  return [
-    { command: lastmileLine`policy show --out ${file}`, when, note: "run it on this broker's host" },
-    { command: lastmileLine`policy reload`, when },
+    { command: lastmileLine`policy show --out ${file}`, when: KEEP, note: "run it on this broker's host" },
+    { command: lastmileLine`policy reload`, when: KEEP },
   ];
 }
 

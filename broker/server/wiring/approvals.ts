@@ -42,6 +42,7 @@ export function approvalService(parts: ApprovalParts): ApprovalService {
     audit,
     evidence: parts.evidence,
     policy: () => policy.current,
+    basePolicy: () => policy.baseHash,
     clock,
     isFrozen: (approver) => freezes.isApproverFrozen(approver),
     isWorkloadFrozen: (spiffeId) => freezes.isWorkloadFrozen(spiffeId),

@@ -46,6 +46,11 @@ const TABLE = {
     inPolicy: 'never',
     rollback: { effect: 'warns', uses: voidedTenantTerms },
   },
+  'bound proposals': {
+    neededBy: 'members that have run',
+    inPolicy: 'never',
+    rollback: 'stores nothing',
+  },
   epoch: {
     neededBy: 'every member',
     inPolicy: ({ rules, namedLimits }) => {

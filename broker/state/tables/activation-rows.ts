@@ -15,6 +15,14 @@ export interface ActivationApproval {
   readonly votes: readonly { readonly approver: string; readonly key: string; readonly signature: string }[];
 }
 
+/** The quorums that an activation weakens, as its audit entries have them. */
+export interface Weakening {
+  /** The ids of their rules. */
+  readonly weakened: readonly string[];
+  /** Set if access to a broker's host replaced their votes. */
+  readonly override?: true;
+}
+
 /** A request to activate a policy on all brokers. */
 export interface Activation {
   /** Random, because the same policy can be activated more than once. */
@@ -32,6 +40,8 @@ export interface Activation {
   readonly differences: readonly string[];
   readonly furtherDifferences: number;
   readonly agreement?: ActivationApproval | undefined;
+  /** Only the broker that received the request checks these votes. */
+  readonly weakening?: Weakening | undefined;
   /** Which tenants' rules keep their overlaps with the platform. See `server/policy/overlap-mark.ts`. */
   readonly lastingOverlaps?: string | undefined;
 }
@@ -80,6 +90,14 @@ export type ActivationStore = Port<ActivationRows>;
 
 /** The number of policies kept that were proposed but never activated. */
 const MAX_PROPOSED = 16;
+
+/**
+ * Returns the name under which a proposal is stored. It has the last change that the proposer saw, because all
+ * releases must apply `propose` alike, and the table has no column for that.
+ */
+export function proposalName(hash: string, number: number): string {
+  return `${hash} ${number}`;
+}
 
 /** The activation history is append-only, so a broker that was offline can verify every change that it missed. */
 export class ActivationRows {
@@ -132,7 +150,24 @@ export class ActivationRows {
   }
 
   text(hash: string): Uint8Array | undefined {
+    const proposed = this.#proposedAt(hash);
+    if (proposed !== undefined) return this.#packedIn('policy_text', proposalName(hash, proposed));
     return this.#packedIn('policy_text', hash) ?? this.#heldText(hash);
+  }
+
+  /** Returns the policy that a proposal was made from, unless it has been active since. */
+  baseOf(hash: string): string | undefined {
+    const proposed = this.#proposedAt(hash);
+    if (proposed === undefined) return undefined;
+    const active = this.from(proposed).map(({ inForce }) => inForce.hash);
+    return active.includes(hash) ? undefined : active[0];
+  }
+
+  #proposedAt(hash: string): number | undefined {
+    const row = this.#store
+      .sql('SELECT hash FROM policy_text WHERE hash BETWEEN ? AND ? ORDER BY proposed DESC LIMIT 1')
+      .get(`${hash} `, `${hash} ~`);
+    return row && Number(String(row['hash']).slice(hash.length));
   }
 
   #heldText(hash: string): Uint8Array | undefined {

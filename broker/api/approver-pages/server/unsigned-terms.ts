@@ -1,7 +1,8 @@
 /** Puts into words the terms of a quorum that the signed document lacks. */
 
 import type { ApprovalMethod, Quorum } from '../../../../policy/quorum.ts';
-import { describeSeats } from '../../../../policy/rule/describe-quorum.ts';
+import { describeBranches, describeSeats } from '../../../../policy/rule/describe-quorum.ts';
+import { branchesOf } from '../../../../policy/rule/seats.ts';
 import type { ApprovalDetail, SignedRequest } from '../../../proto/page-calls.ts';
 
 /** A sentence, or the member through which the page already shows the term. */
@@ -16,7 +17,10 @@ const METHODS: Readonly<Record<ApprovalMethod, string>> = {
 /** A term of `Quorum` without an entry does not compile. */
 const TERMS: Readonly<Record<keyof Quorum, Presentation>> = {
   approvals: 'approvalsNeeded',
-  groups: (quorum) => !quorum.all && !quorum.any && `Needs ${describeSeats([quorum])}.`,
+  groups: (quorum) => !quorum.all && !quorum.any && !quorum.each && `Needs ${describeSeats([quorum])}.`,
+  each: ({ each }) =>
+    each !== undefined &&
+    `Needs ${each.map((one) => describeBranches(branchesOf(one))).join('; and ')}. A vote counts in each.`,
   all: 'all',
   any: 'any',
   waitMs: 'waitSeconds',

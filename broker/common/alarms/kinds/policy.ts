@@ -24,14 +24,8 @@ export const POLICY_ALARMS = {
   'policy-file-held': {
     severity: 'warning',
     about: 'files',
-    cause: 'The policy file has a policy that was superseded before a recovery.',
+    cause: 'The policy file has a superseded policy, after a recovery or a late deployment.',
     ends: 'Activate one of the two policies by its hash.',
-  },
-  'policy-file-unwritable': {
-    severity: 'warning',
-    about: 'files',
-    cause: 'The broker activated a policy, but could not write it to the policy file.',
-    ends: 'Put the active policy into the file.',
   },
   'policy-superseded': {
     severity: 'critical',

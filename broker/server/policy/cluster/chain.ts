@@ -1,6 +1,6 @@
 /** Verifies that each policy activation since the last accepted one is authorised by the policy before it. */
 
-import type { ApprovalPolicy } from '../../../../policy/quorum.ts';
+import type { PolicySet } from '../../../../policy/decision.ts';
 import { StateError } from '../../../state/sqlite/database.ts';
 import type { Activation, ActivationRecord, ActivationStore } from '../../../state/tables/activation-rows.ts';
 import type { PolicyCursorRows } from '../../../state/tables/policy-cursor-rows.ts';
@@ -13,6 +13,8 @@ export interface VerifiedActivations {
   readonly latest: ActivationRecord;
   /** The last accepted activation. It is the one in `latest` unless `rejectionReason` is set. */
   readonly active: Activation;
+  /** The number of a change that has `active`. */
+  readonly number: number;
   readonly rejectionReason: string | undefined;
 }
 
@@ -23,7 +25,7 @@ export class ActivationChain {
   readonly #followed: Cursor;
   #number: number;
   /** Returns this broker's active policy, to avoid compiling it again. */
-  activePolicy: () => ApprovalPolicy | undefined = () => undefined;
+  activePolicy: () => PolicySet | undefined = () => undefined;
 
   /** Reads only the replica, unless it is replaced by a function that can also find dropped texts. */
   textOf: (hash: string) => Promise<Uint8Array> = (hash) => activatedText(this.#store, hash);
@@ -61,7 +63,8 @@ export class ActivationChain {
 
   /** @throws if a policy in the chain cannot be read */
   async read(): Promise<VerifiedActivations> {
-    const rows = await this.#store.from(this.#number);
+    let accepted = this.#number;
+    const rows = await this.#store.from(accepted);
     let { inForce: active } = rows[0]!;
     let rejectionReason: string | undefined;
     for (const { number, inForce: next } of rows) {
@@ -69,11 +72,12 @@ export class ActivationChain {
       rejectionReason = await this.rejectionReason(active, next, number);
       if (rejectionReason !== undefined) continue;
       active = next;
+      accepted = number;
       if (number <= this.#number) continue;
       this.#followed.put(number);
       this.#number = number;
     }
-    return { latest: rows.at(-1)!, active, rejectionReason };
+    return { latest: rows.at(-1)!, active, number: accepted, rejectionReason };
   }
 
   /** Returns why `next`, in change `number`, may not replace `active`. Senders choose the IDs, so those prove nothing. */
@@ -87,7 +91,7 @@ export class ActivationChain {
     return lack && `the activation of ${next.hash} at ${next.origin} ${lack}`;
   }
 
-  async policy(hash: string): Promise<ApprovalPolicy> {
+  async policy(hash: string): Promise<PolicySet> {
     const activePolicy = this.activePolicy();
     if (activePolicy?.hash === hash) return activePolicy;
     return (await compileWhileServing(await this.textOf(hash), { file: hash })).policy;

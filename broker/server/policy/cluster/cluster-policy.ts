@@ -4,7 +4,12 @@
  */
 
 import { randomUUID } from 'node:crypto';
-import { EditConflict, type PolicyProposal } from '../../../api/control/policy-service.ts';
+import {
+  type ActivationTerms,
+  EditConflict,
+  type PolicyProposal,
+  type ProposalTerms,
+} from '../../../api/control/policy-service.ts';
 import type { Alarm } from '../../../common/alarms/alarm.ts';
 import { commandName } from '../../../common/command-hint.ts';
 import { Failure } from '../../../common/errors/failure.ts';
@@ -118,8 +123,14 @@ export class ClusterPolicy implements AsyncDisposable {
     by: string,
     why: string,
     skipStages: boolean,
+    terms: ProposalTerms = {},
   ): Promise<PolicyProposal> {
-    return this.#changing.propose(content ?? (await this.holder.readFile()), by, why, skipStages);
+    const bytes = content ?? (await this.holder.readFile());
+    return this.#changing.propose({ ...terms, bytes, by, why, skipStages });
+  }
+
+  baseOf(hash: string): Promise<string | undefined> {
+    return this.#options.store.baseOf(hash);
   }
 
   /** @returns the hash, and `stage` if a staged rollout has started */
@@ -129,6 +140,7 @@ export class ClusterPolicy implements AsyncDisposable {
     why: string,
     rollout: Rollout,
     recheck?: () => void,
+    takeProof?: ActivationTerms['takeProof'],
   ): Promise<{ readonly hash: string; readonly stage: StageView | undefined }> {
     await this.#options.store.freshNumber();
     const bytes = await this.read(hash);
@@ -138,7 +150,7 @@ export class ClusterPolicy implements AsyncDisposable {
         `no policy with this hash was ever activated or proposed: submit one to the cluster with ${commandName('policy propose')}`,
       );
     const { id } = await this.#changing
-      .activate(bytes, { by, why, recheck }, rollout)
+      .activate(bytes, { by, why, recheck, takeProof }, rollout)
       .catch(rethrowAsInvalidRequest);
     if (hash === this.holder.current.hash) await this.holder.confirm();
     const stage = this.stage();

@@ -1,13 +1,18 @@
 /** Commits the policy pipeline's changes to a cluster: as a restrictive change, all at once, or in stages. */
 
 import { randomUUID } from 'node:crypto';
-import type { PolicyProposal } from '../../../api/control/policy-service.ts';
+import type { PolicyProposal, ProposalTerms } from '../../../api/control/policy-service.ts';
 import type { ChangeApprovals, Clearance } from '../../../approvals/governed-change.ts';
 import { commandName, lastmile } from '../../../common/command-hint.ts';
 import { Failure } from '../../../common/errors/failure.ts';
 import { SerialWork } from '../../../common/serial-work.ts';
 import { membersWithout, requireCapability } from '../../../state/capabilities/members.ts';
-import type { Activation, ActivationRecord, StagePlan } from '../../../state/tables/activation-rows.ts';
+import {
+  type Activation,
+  type ActivationRecord,
+  proposalName,
+  type StagePlan,
+} from '../../../state/tables/activation-rows.ts';
 import type { ApprovalStore } from '../../../state/tables/approval-rows.ts';
 import { firstDifferences } from '../activations.ts';
 import { policyHash } from '../history.ts';
@@ -17,6 +22,7 @@ import {
   type PolicyRequest,
   type PolicyTarget,
   proposePolicy,
+  requireCurrentBase,
 } from '../policy-pipeline.ts';
 import type { PolicyReadResult } from '../reader.ts';
 import { signedApproval } from './approval-check.ts';
@@ -42,7 +48,7 @@ const MAX_AMEND_ATTEMPTS = 16;
 /** The compare-and-swap lost to another activation. */
 class ConcurrentActivation extends Failure {}
 
-interface Requester extends Pick<PolicyRequest, 'by' | 'recheck'> {
+interface Requester extends Pick<PolicyRequest, 'by' | 'recheck' | 'takeProof'> {
   readonly why: string;
 }
 
@@ -65,19 +71,20 @@ export class ClusterPolicyChanges {
   }
 
   /** @throws Failure REQUEST_INVALID listing every error in the policy; STATE_UNAVAILABLE */
-  async propose(bytes: Uint8Array, by: string, why: string, skipStages: boolean): Promise<PolicyProposal> {
-    const { active } = await this.#readChain();
-    return proposePolicy(await this.#target(active), { bytes, by, skipStages }, why);
+  async propose(request: PolicyRequest & ProposalTerms): Promise<PolicyProposal> {
+    return proposePolicy(await this.#target(await this.#readChain()), request);
   }
 
   /** Resolves once the policy is active here or its staged rollout has started. @throws PolicyError, Failure */
   async activate(bytes: Uint8Array, requester: Requester, rollout: Rollout): Promise<Activation> {
-    return this.#activate(await this.#readChain(), bytes, { ...requester, rollout, isAmendment: false });
+    const seen = await this.#readChain();
+    requireCurrentBase(await this.#options.store.baseOf(policyHash(bytes)), seen.active.hash);
+    return this.#activate(seen, bytes, { ...requester, rollout, isAmendment: false });
   }
 
   /**
    * Activates the edited policy at once. After a concurrent activation it calls `edit` again with the new policy, which
-   * this broker then enforces. An approval binds both hashes, so under `governance` that attempt needs a new one.
+   * this broker then enforces. An approval binds both hashes, so that attempt needs a new one.
    */
   amend(edit: (active: Uint8Array) => Uint8Array, requester: Requester): Promise<Activation> {
     return this.#amendments.enqueue(async () => {
@@ -103,10 +110,7 @@ export class ClusterPolicyChanges {
     // `edit` authorises the caller by this broker's policy, so that must be the one that it edits.
     if (this.#options.holder.current.hash !== active.hash) {
       await this.#follower.catchUp().catch((cause: unknown) => {
-        throw new Failure('CONFLICT', "this broker cannot enforce the cluster's policy", {
-          because: 'policy-unavailable',
-          cause,
-        });
+        throw cannotEnforce(cause);
       });
       return undefined;
     }
@@ -125,7 +129,7 @@ export class ClusterPolicyChanges {
     request: ActivationRequest,
   ): Promise<Activation> {
     const { latest, active, rejectionReason } = seen;
-    const { by, rollout, recheck } = request;
+    const { by, why, rollout, recheck, takeProof } = request;
     if (policyHash(bytes) === active.hash && rejectionReason === undefined) {
       refuseDuringStage(latest);
       return active;
@@ -133,8 +137,8 @@ export class ClusterPolicyChanges {
     const skipStages =
       typeof rollout !== 'object' || rollout.holdMs < LEAST_HOLD_MS || rollout.minRequests === 0;
     const activation = await activatePolicy(
-      await this.#target(active),
-      { bytes, by, skipStages, recheck },
+      await this.#target(seen),
+      { bytes, by, why, skipStages, recheck, takeProof },
       (change) => this.#prepare(seen, change, request),
     );
     await this.#follower.catchUp().catch((cause: unknown) => {
@@ -147,9 +151,11 @@ export class ClusterPolicyChanges {
   /** Chooses the rollout, and returns its commit. */
   #prepare(
     { latest, active }: VerifiedActivations,
-    { bytes, policy, differences, requirement, possibleGain: gain, lastingOverlaps, counts }: PolicyChange,
+    change: PolicyChange,
     { by, why, rollout, isAmendment }: ActivationRequest,
   ): (clearance: Clearance) => Promise<Activation> {
+    const { bytes, policy, differences, requirement, possibleGain: gain } = change;
+    const { lastingOverlaps, counts, weakening } = change;
     const atOnce = lastmile`policy activate --hash ${policy.hash} --at-once --reason '…'`;
     const chosen = rollout ?? (gain === undefined ? 'at-once' : undefined);
     if (chosen === undefined) {
@@ -177,7 +183,13 @@ export class ClusterPolicyChanges {
       const { approval, recheck } = clearance;
       const signed = await signedApproval(this.#options.votes, clearance);
       const agreement = signed && { ...signed, attached };
-      const activation = { ...asked, ...firstDifferences(differences), agreement, lastingOverlaps };
+      const activation = {
+        ...asked,
+        ...firstDifferences(differences),
+        agreement,
+        lastingOverlaps,
+        weakening,
+      };
       // Do not publish an activation that the other brokers would reject.
       const lack = await this.#options.chain.rejectionReason(active, activation, latest.number + 1);
       if (lack !== undefined) throw new Failure('CONFLICT', lack, { because: 'change-rejected' });
@@ -193,16 +205,30 @@ export class ClusterPolicyChanges {
     return this.#options.chain.read();
   }
 
-  async #target(active: Activation): Promise<PolicyTarget> {
-    const { chain, holder, approvals, store } = this.#options;
+  async #target({ active, latest, number }: VerifiedActivations): Promise<PolicyTarget> {
+    const { chain, holder, approvals } = this.#options;
+    // A broker that lags would close its own request as outdated. `status` reports a failure.
+    if (holder.baseHash !== active.hash) await Promise.allSettled([this.#follower.catchUp()]);
     return {
       active: await chain.policy(active.hash),
       enforced: holder.current,
       approvals: approvals(),
       isAtomic: false,
       read: (bytes) => this.#read(bytes, active),
-      keepProposed: async (bytes) => store.propose(await compressPolicy(bytes)),
+      keepProposed: (bytes) => this.#keepProposed(bytes, number),
+      requireSettled: () => {
+        refuseDuringStage(latest);
+        if (holder.current.hash !== active.hash) throw cannotEnforce();
+      },
     };
+  }
+
+  async #keepProposed(bytes: Uint8Array, number: number): Promise<void> {
+    const { cluster, store } = this.#options;
+    const { hash, packed } = await compressPolicy(bytes);
+    // The previous release finds a proposal only under its hash.
+    if (membersWithout(cluster, 'bound proposals').length > 0) await store.propose({ hash, packed });
+    await store.propose({ hash: proposalName(hash, number), packed });
   }
 
   async #read(bytes: Uint8Array, { hash, lastingOverlaps }: Activation): Promise<PolicyReadResult> {
@@ -261,6 +287,13 @@ function changed(
   if (stage === undefined) return { ...latest, number: latest.number + 1, inForce: activation };
   const finding = `by the narrower policy ${activation.hash}`;
   return { ...withNextStage(latest, { ...stage, outcome: 'overtaken', finding }), inForce: activation };
+}
+
+function cannotEnforce(cause?: unknown): Failure {
+  return new Failure('CONFLICT', "this broker cannot enforce the cluster's policy", {
+    because: 'policy-unavailable',
+    cause,
+  });
 }
 
 function refuseDuringStage(latest: ActivationRecord): void {

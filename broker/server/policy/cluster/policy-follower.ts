@@ -60,6 +60,7 @@ export function activationNoteOf(
   return {
     by,
     lastingOverlaps,
+    weakening: activation.weakening,
     // The differences are relative to the previous policy, which a broker that was offline may have skipped.
     ...(activation.before === own ? { differences, furtherDifferences } : { differences: [] }),
     cluster: { way, origin, why, ...(agreement === undefined ? {} : { approvalId: agreement.id }) },
@@ -176,7 +177,7 @@ export class PolicyFollower {
   }
 
   async #sync(): Promise<void> {
-    const { cluster, texts, chain, holder } = this.#options;
+    const { cluster, store, texts, chain, holder } = this.#options;
     const verifiedActivations = await chain.read();
     const { latest, active, rejectionReason } = verifiedActivations;
     const stage = rejectionReason === undefined ? activeStage(latest) : undefined;
@@ -199,7 +200,7 @@ export class PolicyFollower {
       // Update even on failure, because a leader that cannot load a policy must still roll back stages.
       this.verifiedActivations = verifiedActivations;
     }
-    await holder.setClusterPolicy(active.hash);
+    await holder.setClusterPolicy(active.hash, (hash) => store.wasActivated(hash));
     await this.#recordStages();
     if (rejectionReason !== undefined) throw new Error(rejectionReason);
     texts.noteEnforced(latest.number);
@@ -257,7 +258,7 @@ export class PolicyFollower {
         const { hash: after, before, by, why, origin, agreement } = activation;
         const detail = { before, after, by, why, origin, approvalId: agreement?.id, ...plan, step, brokers };
         const finding = { outcome, finding: stage.finding.slice(0, 1024) };
-        await audit.append({ ...STAGE_ENTRY, detail: { ...detail, ...finding } });
+        await audit.append({ ...STAGE_ENTRY, detail: { ...detail, ...activation.weakening, ...finding } });
         if (outcome === 'went-back')
           log('warn', 'staged policy rolled back', { hash: after, why: stage.finding });
       }

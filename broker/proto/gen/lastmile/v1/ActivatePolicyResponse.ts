@@ -10,6 +10,7 @@ export interface ActivatePolicyResponse {
   'stage'?: (_lastmile_v1_PolicyStage | null);
   'gains'?: (_lastmile_v1_PolicyGains | null);
   'unchanged'?: (boolean);
+  'warning'?: (string);
 }
 
 export interface ActivatePolicyResponse__Output {
@@ -18,4 +19,5 @@ export interface ActivatePolicyResponse__Output {
   'stage': (_lastmile_v1_PolicyStage__Output | null);
   'gains': (_lastmile_v1_PolicyGains__Output | null);
   'unchanged': (boolean);
+  'warning': (string);
 }

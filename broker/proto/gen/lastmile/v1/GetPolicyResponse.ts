@@ -9,6 +9,7 @@ export interface GetPolicyResponse {
   'files'?: (_lastmile_v1_BrokerFiles | null);
   'recoveryHold'?: (boolean);
   'editRefusal'?: (string);
+  'base'?: (string);
 }
 
 export interface GetPolicyResponse__Output {
@@ -18,4 +19,5 @@ export interface GetPolicyResponse__Output {
   'files': (_lastmile_v1_BrokerFiles__Output | null);
   'recoveryHold': (boolean);
   'editRefusal': (string);
+  'base': (string);
 }

@@ -4,9 +4,11 @@
 export interface WeakenedQuorum {
   'rule'?: (string);
   'reasons'?: (string)[];
+  'needs'?: (string);
 }
 
 export interface WeakenedQuorum__Output {
   'rule': (string);
   'reasons': (string)[];
+  'needs': (string);
 }
