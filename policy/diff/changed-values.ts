@@ -4,6 +4,7 @@ import { type LogicalOperator, operandsOf } from '../condition/operands.ts';
 import { isMap, type PolicyDocument } from '../load/policy-text.ts';
 import { canonical } from '../names/canonical.ts';
 import { escapeHidden } from '../names/display-text.ts';
+import { defaultAt } from './default-values.ts';
 
 const OPERAND_NAMES: readonly (readonly [LogicalOperator, string])[] = [
   ['&&', 'condition'],
@@ -19,7 +20,10 @@ export function changedValueLines(path: string, old: unknown, next: unknown): st
     const lines = conditionLines(old, next, '');
     if (lines.length > 0) return lines;
   }
-  const textOf = (value: unknown): string | undefined => (value === undefined ? undefined : canonical(value));
+  const preset = defaultAt(path);
+  if (isMap(preset)) return memberLines(path, isMap(old) ? old : {}, isMap(next) ? next : {});
+  const absent = preset === undefined ? undefined : `the default ${canonical(preset)}`;
+  const textOf = (value: unknown): string | undefined => (value === undefined ? absent : canonical(value));
   return [replacementLine(path, textOf(old), textOf(next))];
 }
 

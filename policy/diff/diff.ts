@@ -7,8 +7,10 @@ import type { SourceIssue } from '../source/source-issue.ts';
 import { type AccessSearch, accessChanges, foundChanges } from './diff-access.ts';
 import { type PartChange, partChanges } from './diff-parts.ts';
 import { rawDecryptionGains } from './freed-raw-decryption.ts';
+import { movedKeyLines } from './key-entries.ts';
 import type { EndingOverlap } from './lasting-overlaps.ts';
 import { otherGains } from './other-gains.ts';
+import { unanimityWarnings } from './spare-approvers.ts';
 import { voidedRules } from './voided-rules.ts';
 
 export type PolicyDiff = AccessSearch & {
@@ -17,6 +19,10 @@ export type PolicyDiff = AccessSearch & {
   readonly otherGains?: readonly string[];
   /** The rules under which open requests and unused approvals become void. */
   readonly voids?: readonly string[];
+  /** Lines with the old and new settings of the keys whose entry in `keys` changes. */
+  readonly movedKeys?: readonly string[];
+  /** Sentences about the quorums that lose their last spare approver, as when 2 of 3 becomes 2 of 2. */
+  readonly unanimous?: readonly string[];
   /** From `endingOverlaps`, which needs the policies' bytes. */
   readonly endingOverlaps?: readonly EndingOverlap[];
   /** Which limits and guards keep the count of another, and which start afresh. */
@@ -60,6 +66,8 @@ export function diffPolicyTexts(
   const found = [...foundChanges(access), ...rawDecryptionGains(before, after)];
   const isCut = access.isCut || others.isCut;
   const search: AccessSearch = isCut ? { isCut, partialAccess: found } : { isCut, access: found };
+  const movedKeys = movedKeyLines(before, after);
+  const unanimous = unanimityWarnings(before.loaded, after.loaded);
   const { kept, afresh } = carry ?? planCarry(before.loaded, after.loaded);
   return {
     ok: true,
@@ -67,6 +75,8 @@ export function diffPolicyTexts(
       parts,
       ...search,
       ...(kept.length + afresh.length > 0 && { counts: { kept, afresh } }),
+      ...(movedKeys.length > 0 && { movedKeys }),
+      ...(unanimous.length > 0 && { unanimous }),
       otherGains: others.found,
       voids,
     },

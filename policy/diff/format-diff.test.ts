@@ -1,4 +1,5 @@
 import { expect, it } from 'vitest';
+import { GROUPS, PEOPLE, QUORUM, RULE } from '../../test/fakes/approvals/quorum-policy.ts';
 import { readPolicyText } from '../load/policy-text.ts';
 import { anyGain } from './any-gain.ts';
 import { diffPolicyTexts } from './diff.ts';
@@ -58,4 +59,47 @@ it('a long diff starts with its gains, and has no caveat', () => {
   const lines = diffLines(diff(many, ONE));
   expect(lines[0]).toBe('spiffe://example.org/a gains encrypt, decrypt with a/data, by a');
   expect(lines).toHaveLength(1 + 4 + 60 + 60);
+});
+
+const linesOf = (before: object, after: object) => diffLines(diff(read(before), read(after)));
+const entry = (settings: object) => ({
+  keys: [{ id: 'cards', keys: ['shop/*'], owner: 'shop', ...settings }],
+});
+const MONTH = entry({ destroyAfter: '30d' });
+
+it.each<[object, object, string]>([
+  [MONTH, entry({ destroyAfter: '1s' }), '  destroyAfter: "30d" becomes "1s"'],
+  [entry({}), entry({ destroyAfter: '1s' }), '  destroyAfter: the default "7d" becomes "1s"'],
+  [MONTH, entry({}), '  destroyAfter: "30d" becomes the default "7d"'],
+  [{}, MONTH, 'for the keys that join the entry cards: destroyAfter: the default "7d" becomes "30d"'],
+  [MONTH, {}, 'for the keys that leave the entry cards: destroyAfter: "30d" becomes the default "7d"'],
+  [
+    MONTH,
+    entry({ id: 'new', destroyAfter: '1s' }),
+    'for the keys that move from the entry cards to new: destroyAfter: "30d" becomes "1s"',
+  ],
+  [
+    entry({ residency: 'eu' }),
+    entry({ id: 'new', residency: 'us' }),
+    'for the keys that move from the entry cards to new: residency: "eu" becomes "us"',
+  ],
+  [{}, { clock: { maxDoubt: '1m' } }, '  clock.maxDoubt: the default "1s" becomes "1m"'],
+])('shows the old value when %j becomes %j', (before, after, line) => {
+  expect(linesOf(before, after).filter((one) => one.includes(' becomes '))).toEqual([line]);
+});
+
+it('warns when a removal leaves a quorum no spare approver, and only then', () => {
+  const voting = (approvals: number, treasury: readonly string[]) => ({
+    approvers: PEOPLE,
+    groups: { treasury },
+    rules: ['a', 'b'].map((id) => ({ ...RULE, id, keys: [id], quorum: { ...QUORUM, approvals } })),
+  });
+  const warnings = (before: object, after: object) =>
+    linesOf(before, after).filter((one) => /stand in/.test(one));
+  const two = ['anna', 'ben'];
+  expect(warnings(voting(2, GROUPS.treasury), voting(2, two))).toEqual([
+    'warning: 2 of 3 becomes 2 of 2 in treasury, so nobody can stand in for an absent approver under a, b',
+  ]);
+  expect(warnings(voting(1, GROUPS.treasury), voting(1, two))).toEqual([]);
+  expect(warnings(voting(2, two), voting(2, two))).toEqual([]);
 });

@@ -1,6 +1,6 @@
 /** Formats a policy diff as text, for `policy diff`, approval documents and audit entries. */
 
-import { changedValueLines } from './changed-values.ts';
+import { changedValueLines, replacementLine } from './changed-values.ts';
 import type { PolicyDiff } from './diff.ts';
 import { type AccessChange, foundChanges } from './diff-access.ts';
 import type { FieldChange, PartChange } from './diff-parts.ts';
@@ -39,10 +39,11 @@ function withEndingOverlaps(diff: PolicyDiff, fingerprint?: Fingerprint): string
 }
 
 function changeLines(diff: PolicyDiff, fingerprint?: Fingerprint): string[] {
-  const { parts, otherGains = [], voids = [] } = diff;
+  const { parts, otherGains = [], voids = [], movedKeys = [], unanimous = [] } = diff;
   const access = foundChanges(diff);
-  const edits = peopleFirst(parts.flatMap((part) => partLines(part, fingerprint)));
-  const warnings = voids.length > 0 ? [`warning: ${voidWarning(voids)}`] : [];
+  const edits = [...peopleFirst(parts.flatMap((part) => partLines(part, fingerprint))), ...movedKeys];
+  const voided = voids.length > 0 ? [voidWarning(voids)] : [];
+  const warnings = [...unanimous, ...voided].map((text) => `warning: ${text}`);
   if (!diff.isCut && access.length === 0 && otherGains.length === 0)
     return [...edits, noGainLine(parts), ...warnings];
   const caveat = diff.isCut ? [INCOMPLETE] : [];
@@ -74,7 +75,7 @@ function partLines(changed: PartChange, fingerprint?: Fingerprint): string[] {
   if (change === 'removed') return [title];
   return [
     title,
-    ...fields.flatMap((field) => fieldLines(part, field, fingerprint)).map((line) => `  ${line}`),
+    ...fields.flatMap((field) => fieldLines(changed, field, fingerprint)).map((line) => `  ${line}`),
   ];
 }
 
@@ -123,7 +124,7 @@ function pathOf(publish: string | undefined): string | undefined {
 }
 
 function fieldLines(
-  part: string,
+  { part, change, id }: PartChange,
   { field, before, after }: FieldChange,
   fingerprint?: Fingerprint,
 ): string[] {
@@ -146,7 +147,10 @@ function fieldLines(
   const old = before === undefined ? undefined : JSON.parse(before);
   const next = after === undefined ? undefined : JSON.parse(after);
   const isQuorum = field === 'quorum' || field === 'governance';
-  return isQuorum ? quorumLines(field, old, next) : changedValueLines(field, old, next);
+  if (isQuorum) return quorumLines(field, old, next);
+  // A new item replaces no default.
+  if (change === 'added' && id !== '') return [replacementLine(field, undefined, after)];
+  return changedValueLines(field, old, next);
 }
 
 function items(list: string | undefined): string[] {

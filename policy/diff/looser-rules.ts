@@ -2,6 +2,7 @@
 
 import type { PolicyText } from '../load/policy-text.ts';
 import type { Operation } from '../operations.ts';
+import { readsClock } from '../terms/rule-terms.ts';
 import type { ComparedRule, ResolvedRule } from './compared-rules.ts';
 import { gainedTerms } from './gained-terms.ts';
 import { looserTermReasons } from './looser-terms.ts';
@@ -31,6 +32,9 @@ function looserRule(
   if (!isWithin(heir.rule, was.rule)) reasons.push('its rule matches more requests');
   if (heir.rule.id !== was.rule.id && was.rule.dormantAfterMs !== undefined) {
     reasons.push('the new id of its rule restarts `dormant-after`');
+  }
+  if (readsClock(was.rule.dynamic) && after.loaded.maxClockDoubtMs > before.loaded.maxClockDoubtMs) {
+    reasons.push('`clock.maxDoubt` rises, and its rule depends on the time');
   }
   // The key selects a tenant's profiles. `newKeyUses` compares the settings of every key.
   const [key] = was.rule.keys.flatMap((pattern) => sampleNames(pattern, new Set()));

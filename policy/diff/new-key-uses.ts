@@ -1,25 +1,32 @@
 /** Finds who gets a new use of a key that a rule with a quorum names. */
 
 import { isRsaEncryption } from '../../hsm-adapters/algorithms.ts';
-import { type Pattern, patternsOverlap } from '../rule/pattern.ts';
+import { type Pattern, parseKeyPattern, patternsOverlap } from '../rule/pattern.ts';
+import { isWithin } from '../tenant.ts';
 import { newlyCombinedRules } from './combined-rules.ts';
-import type { ComparedRule } from './compared-rules.ts';
-import { type AccessChange, ChangeFinder, changedKeyClasses } from './diff-access.ts';
+import type { ComparedRule, Side } from './compared-rules.ts';
+import { type AccessChange, ChangeFinder, changedKeyClasses, type KeyClass } from './diff-access.ts';
 import { accessLine } from './format-diff.ts';
 import { freedRawDecryption } from './freed-raw-decryption.ts';
 import { isGuarded, type PolicyChange, type Weakening } from './policy-change.ts';
+import { areCovered } from './restrictive-change.ts';
+
+interface KeyGain {
+  readonly keys: readonly Pattern[];
+  readonly reason: string;
+}
 
 export function* newKeyUses(change: PolicyChange): Generator<Weakening> {
   const guarded = change.rules.filter(isGuarded);
   if (guarded.length === 0) return;
-  yield* gainsByOneRule(change);
-  for (const { keys, reason } of gainsByTwoRules(change)) {
+  yield* gainsByKey(change);
+  for (const { keys, reason } of [...gainsByTwoRules(change), ...newOwners(change)]) {
     const affected = guarded.filter(({ rule }) => overlap(rule.keys, keys));
     yield* affected.map(({ rule }) => ({ rule: rule.id, reason }));
   }
 }
 
-function gainsByOneRule({ before, after, rules, parts, budget }: PolicyChange): Weakening[] {
+function gainsByKey({ before, after, rules, parts, budget }: PolicyChange): Weakening[] {
   const found: Weakening[] = [];
   const finderFor = (guarded: readonly ComparedRule[]): ChangeFinder =>
     new ChangeFinder(budget, (access, matching) => {
@@ -33,10 +40,35 @@ function gainsByOneRule({ before, after, rules, parts, budget }: PolicyChange): 
   for (const key of changedKeyClasses({ before, after }, rules, parts, budget)) {
     const guarded = [...key.rules.keys()].filter(isGuarded);
     if (guarded.length === 0) continue;
+    for (const reason of gainsWithoutRequest(key)) {
+      found.push(...guarded.map(({ rule }) => ({ rule: rule.id, reason })));
+    }
     const ids = guarded.map(({ position }) => position).join();
     finders.getOrInsertComputed(ids, () => finderFor(guarded)).examine(key);
   }
   return found;
+}
+
+/** Finds what an operator gains from a key's settings, although no workload gains anything. */
+function* gainsWithoutRequest(key: KeyClass): Generator<string> {
+  const [old] = key.before.policy.loaded.keys;
+  const [next] = key.after.policy.loaded.keys;
+  if (next?.rotation?.needs === 'certificate' && old?.rotation?.needs !== 'certificate') {
+    yield '`rotation.needs: certificate` lets operators sign CSRs with its key';
+  }
+  if (isIssuer(key, 'after') && !isIssuer(key, 'before')) {
+    yield 'a rule for `sign-certificate` lets operators sign CSRs and CRLs with its key';
+  }
+  // Verifiers trust every key at the path, and another entry can take a path that is free.
+  const path = old?.publication?.as;
+  if (old === undefined || path === undefined) return;
+  if (next?.publication?.as !== path) yield `its key is no longer published as ${path}`;
+  else if (!areCovered(next.keys, old.keys)) yield `another key is published as ${path}`;
+}
+
+function isIssuer({ rules }: KeyClass, side: Side): boolean {
+  const allows = rules.keys().filter((one) => one.side === side && one.rule.effect === 'allow');
+  return allows.some(({ rule }) => rule.operations.includes('sign-certificate'));
 }
 
 function isNewUse(access: AccessChange): boolean {
@@ -55,10 +87,7 @@ function changesOnlyVotes({ widenedBy }: AccessChange): boolean {
   return widenedBy?.every((term) => term.startsWith('quorum.')) ?? false;
 }
 
-function* gainsByTwoRules({
-  before,
-  after,
-}: PolicyChange): Generator<{ keys: readonly Pattern[]; reason: string }> {
+function* gainsByTwoRules({ before, after }: PolicyChange): Generator<KeyGain> {
   const combined = new Set(newlyCombinedRules(before, after).found);
   for (const { id, keys } of [...before.loaded.rules, ...after.loaded.rules]) {
     if (combined.has(id))
@@ -69,6 +98,13 @@ function* gainsByTwoRules({
       keys: freed.keys,
       reason: `the rule ${freed.id} may allow decrypt-raw without the terms of ${was.id}`,
     };
+  }
+}
+
+function* newOwners({ before, after }: PolicyChange): Generator<KeyGain> {
+  for (const { id, prefix } of after.loaded.tenants) {
+    if (before.loaded.tenants.some((old) => old.id === id && isWithin(old.prefix, prefix))) continue;
+    yield { keys: [parseKeyPattern(`${prefix}/**`)], reason: `the tenant ${id} comes to own its key` };
   }
 }
 

@@ -1,29 +1,17 @@
 /** Finds the changes that may grant a power other than one workload's use of a key, such as a wider role. */
 
 import { namesHeirOf } from '../load/lifecycle-guards.ts';
-import type { LoadedKeyTerms } from '../load/load-keys.ts';
 import type { PolicyText } from '../load/policy-text.ts';
 import { canonical } from '../names/canonical.ts';
-import { matchesPattern, type Pattern, patternCovers, patternsOverlap } from '../rule/pattern.ts';
+import { matchesPattern } from '../rule/pattern.ts';
 import type { WrittenPolicy } from '../schema/schema.ts';
 import { isIdOf } from '../tenant.ts';
 import type { Direction } from '../terms/direction.ts';
 import { type GainSearch, newlyCombinedRules } from './combined-rules.ts';
 import { widenings } from './direction.ts';
-import {
-  APPROVER,
-  CLOCK,
-  GOVERNANCE,
-  GROUP,
-  KEY,
-  type KeySettings,
-  LIFECYCLE,
-  ROLE,
-  TENANT,
-  WEIGHTS,
-  type WrittenKeyEntry,
-} from './directions.ts';
+import { APPROVER, CLOCK, GOVERNANCE, GROUP, KEY, LIFECYCLE, ROLE, TENANT, WEIGHTS } from './directions.ts';
 import { freedRawDecryption } from './freed-raw-decryption.ts';
+import { keyEntryPairs, settingsOf } from './key-entries.ts';
 import { writtenPolicy } from './wider-terms.ts';
 
 /** Names the items that may grant more, such as `role auditors` or `governance`. Both policies must be valid. */
@@ -113,59 +101,8 @@ function overridingLifecycleRules({ loaded: before }: PolicyText, { loaded: afte
   return overriding.map(({ id }) => id);
 }
 
-interface KeyEntry {
-  readonly id: string;
-  readonly keys: readonly Pattern[];
-  readonly settings: KeySettings;
-}
-
-/** A key can move between entries, or into or out of one, so entries are paired by their keys and not by id. */
 function widerKeyEntries(before: PolicyText, after: PolicyText): string[] {
-  const old = entriesByKeys(before);
-  const next = entriesByKeys(after);
-  // The entries of one policy never overlap, so only these can exchange keys.
-  const gone = [...old].flatMap(([keys, entry]) => (next.has(keys) ? [] : entry));
-  const added = [...next].flatMap(([keys, entry]) => (old.has(keys) ? [] : entry));
-  const found: string[] = [];
-  for (const [keys, entry] of old) {
-    const successors = next.has(keys) ? [next.get(keys)] : counterparts(entry, added);
-    if (successors.some((one) => isWider(KEY, entry.settings, one?.settings))) found.push(entry.id);
-  }
-  for (const entry of added) {
-    if (!isWider(KEY, undefined, entry.settings)) continue;
-    if (counterparts(entry, gone).includes(undefined)) found.push(entry.id);
-  }
-  return found;
-}
-
-/** Returns those of `others` that share a key with the entry, and undefined if one of its keys may match none. */
-function counterparts({ keys }: KeyEntry, others: readonly KeyEntry[]): (KeyEntry | undefined)[] {
-  const sharing = others.filter((other) =>
-    other.keys.some((one) => keys.some((key) => patternsOverlap(one, key))),
-  );
-  const patterns = sharing.flatMap((other) => other.keys);
-  const isCovered = keys.every((key) => patterns.some((one) => patternCovers(one, key)));
-  return isCovered ? sharing : [...sharing, undefined];
-}
-
-function entriesByKeys(text: PolicyText): Map<string, KeyEntry> {
-  const written = byId(writtenPolicy(text).keys);
-  return new Map(
-    text.loaded.keys.map((entry) => [
-      entry.keys.map((pattern) => pattern.text).join(' '),
-      { id: entry.id, keys: entry.keys, settings: settingsOf(entry, written.get(entry.id)) },
-    ]),
-  );
-}
-
-function settingsOf(
-  { windows, guessLimit }: LoadedKeyTerms,
-  written: WrittenKeyEntry | undefined,
-): KeySettings {
-  if (written === undefined) throw new RangeError('a loaded key entry is not in the document');
-  return {
-    ...written,
-    rotation: { ...written.rotation, windows: written.rotation?.windows && windows },
-    decryptionEpoch: guessLimit?.epoch,
-  };
+  return keyEntryPairs(before, after)
+    .filter(({ old, next }) => isWider(KEY, old?.settings, next?.settings))
+    .flatMap(({ old, next }) => (old ?? next)?.id ?? []);
 }

@@ -8,6 +8,8 @@
 import { quorumsOf } from '../decide/rule-quorum.ts';
 import type { PolicyText } from '../load/policy-text.ts';
 import { GOVERNANCE_RULE, type Quorum } from '../quorum.ts';
+import { describeBranches } from '../rule/describe-quorum.ts';
+import { branchesOf } from '../rule/seats.ts';
 import { comparedRules } from './compared-rules.ts';
 import { MAX_STEPS } from './diff-access.ts';
 import { partChanges } from './diff-parts.ts';
@@ -66,6 +68,14 @@ export function everyQuorum(
   reason: string = NOT_COMPARED,
 ): WeakenedQuorum[] {
   return quorums.map(({ rule, quorum }) => ({ rule, quorum, reasons: [reason] }));
+}
+
+/** Says whose votes the change needs, with one line for each quorum. */
+export function weakenedLines(weakened: readonly WeakenedQuorum[]): string[] {
+  return weakened.map(({ rule, quorum, reasons }) => {
+    const votes = describeBranches(branchesOf(quorum));
+    return `weakens the quorum of ${rule}, and so needs ${votes}: ${reasons.join('; ')}`;
+  });
 }
 
 function changeOf(
