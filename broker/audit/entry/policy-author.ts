@@ -38,3 +38,14 @@ export function isAnnounced(detail: Readonly<Record<string, unknown>>): boolean 
   const { by, editors } = authorshipOf(detail);
   return Array.isArray(detail['edits']) && (by !== '' || editors.length > 0);
 }
+
+/** Returns the rules whose votes access to a broker's host replaced, in the activation with this `detail`. */
+export function overriddenRules({ override, weakened }: Readonly<Record<string, unknown>>): string[] {
+  return override === true && Array.isArray(weakened) ? weakened.map(String) : [];
+}
+
+/** Returns a clause to append to the author, or '' if no quorum was overridden. */
+export function overrideText(rules: readonly string[]): string {
+  if (rules.length === 0) return '';
+  return `, with an override on the broker's host in place of the votes for ${rules.join(', ')}`;
+}

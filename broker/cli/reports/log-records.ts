@@ -111,7 +111,7 @@ export async function changesOf(logs: Logs, filter: Filter = {}, among: Filter =
     }));
 }
 
-/** Only a cluster copies the operator's reason into the entry of an activation. */
+/** An older entry of a single broker's activation lacks the operator's reason. */
 function isActivationWithoutReason({ kind, operation, detail }: LogRecord): boolean {
   return kind === 'policy' && operation === 'activate' && 'by' in detail && !('why' in detail);
 }

@@ -3,7 +3,13 @@
 import { claimSubject } from '../../../../policy/names/claim-name.ts';
 import { describeDigest } from '../../../audit/entry/digests.ts';
 import type { Entry } from '../../../audit/entry/entry-format.ts';
-import { authorshipOf, authorText, isAnnounced } from '../../../audit/entry/policy-author.ts';
+import {
+  authorshipOf,
+  authorText,
+  isAnnounced,
+  overriddenRules,
+  overrideText,
+} from '../../../audit/entry/policy-author.ts';
 import { evidenceOf, type Field, valuesOf } from '../../../audit/query/dimensions.ts';
 import { logsOf } from '../../../audit/query/multi-log.ts';
 import { performedText } from '../../../audit/query/rejections.ts';
@@ -70,7 +76,7 @@ function fieldText(entry: Entry, name: Field): string {
 function policyAuthor({ kind, operation, decision, detail = {} }: Entry): string {
   const isActivation = kind === 'policy' && operation === 'activate' && decision === 'allow';
   if (!isActivation) return '';
-  const author = authorText(authorshipOf(detail));
+  const author = authorText(authorshipOf(detail)) + overrideText(overriddenRules(detail));
   return isAnnounced(detail) ? `announced by ${author}` : author;
 }
 

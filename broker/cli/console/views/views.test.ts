@@ -119,6 +119,11 @@ it.each([
 it.each([
   ['who announced the edit', { by: API, edits: [] }, `announced by ${API}`],
   ['who activated it by its hash', { by: API }, API],
+  [
+    'an override',
+    { by: API, weakened: ['a'], override: true },
+    `${API}, with an override on the broker's host in place of the votes for a`,
+  ],
   ['an unknown author', { edits: [] }, 'an unknown author of the policy file'],
 ])("a policy's entry names %s", async (_, detail, author) => {
   const activation = {

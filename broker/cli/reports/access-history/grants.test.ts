@@ -109,3 +109,14 @@ it('advises a running broker if a text is missing, and a --since that avoids the
     advice: [],
   });
 });
+
+it('names the rules whose votes an override replaced, but not those that voted', async () => {
+  const one = await openLog();
+  const change = { by: id('ann'), why: 'INC-1', differences: [GAIN], weakened: ['release'] };
+  await one.activate('A', 'B', change);
+  await one.activate('B', 'C', { ...change, override: true });
+  expect((await grantsOf([one], { workload }, noTexts)).changes).toMatchObject([
+    { reason: 'INC-1', overridden: ['release'] },
+    { reason: 'INC-1', overridden: [] },
+  ]);
+});

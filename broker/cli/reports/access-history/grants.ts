@@ -1,7 +1,12 @@
 /** Finds the policy changes that gave a workload access to keys or took it away, with their authors. */
 
 import { type AccessLine, accessLinesOf, isCaveat } from '../../../../policy/diff/logged-lines.ts';
-import { type Authorship, authorshipOf, isAnnounced } from '../../../audit/entry/policy-author.ts';
+import {
+  type Authorship,
+  authorshipOf,
+  isAnnounced,
+  overriddenRules,
+} from '../../../audit/entry/policy-author.ts';
 import { type Gap, unreadGap } from '../../../audit/history/verdict.ts';
 import type { Citation } from '../../../incident/impact/report.ts';
 import { type Change, citationOf, type Logs } from '../log-records.ts';
@@ -17,6 +22,8 @@ export interface Grant extends Citation, Authorship {
   readonly isAnnounced: boolean;
   readonly proposedBy: string | undefined;
   readonly approvedBy: readonly string[];
+  /** The rules whose votes access to a broker's host replaced. */
+  readonly overridden: readonly string[];
   readonly reason: string;
   readonly access: readonly AccessLine[];
 }
@@ -62,5 +69,11 @@ function authorsOf(change: Change) {
   const authorship = authorshipOf(detail);
   const isPartial = isCatchUp(change) && authorship.by.startsWith('spiffe://');
   const partial = { by: '', editors: [authorship.by], attribution: 'partial' };
-  return { ...(isPartial ? partial : authorship), isAnnounced: isAnnounced(detail), proposedBy, reason };
+  return {
+    ...(isPartial ? partial : authorship),
+    isAnnounced: isAnnounced(detail),
+    overridden: overriddenRules(detail),
+    proposedBy,
+    reason,
+  };
 }

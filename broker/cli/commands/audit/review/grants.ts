@@ -5,7 +5,7 @@ import type { AccessLine } from '../../../../../policy/diff/logged-lines.ts';
 import { keysOf } from '../../../../../policy/review/key-users.ts';
 import { powersBeyond } from '../../../../../policy/review/person-access.ts';
 import { spiffeIdOrUndefined } from '../../../../../policy/rule/scope.ts';
-import { authorText } from '../../../../audit/entry/policy-author.ts';
+import { authorText, overrideText } from '../../../../audit/entry/policy-author.ts';
 import { type Gap, textsOf } from '../../../../audit/history/verdict.ts';
 import { formatTime } from '../../../document/format.ts';
 import { timeOrAgo } from '../../../input/time.ts';
@@ -151,7 +151,7 @@ function presentText({ usable, blocked, frozen, roles }: Present, most: number):
 function changeText(grant: Grant, workload: string, most: number): string {
   const { time, leaf, origin, proposedBy, approvedBy, reason, access } = grant;
   const entry = origin ? `${leaf} of ${origin}` : leaf;
-  const byline = `${grant.isAnnounced ? 'announced by' : 'by'} ${authorText(grant)}`;
+  const byline = `${grant.isAnnounced ? 'announced by' : 'by'} ${authorText(grant)}${overrideText(grant.overridden)}`;
   const lineOf = ({ workloads, change, what }: AccessLine): string =>
     workloads === workload ? `${change} ${what}` : `${workloads} ${change} ${what}`;
   const lines = [
