@@ -46,7 +46,7 @@ openssl pkey -pubin -inform DER -in release.der -out release.pub`);
   await guide.follow('1.');
   const observing = guide.take('2.');
   const policy = read('.lastmile/policy.yaml').replace(/^rules:\n/m, `rules:\n${observing}\n`);
-  write('.lastmile/policy.yaml', `${policy}${guide.take('2.')}\n`);
+  write('next.yaml', `${policy}${guide.take('2.')}\n`);
   await guide.follow('2.');
   await guide.follow('3.');
   await expectRefusals(guide, '-verify release.pub', 'app.sig', ['rm app.sig']);

@@ -38,7 +38,8 @@ afterAll(async () => {
 function guideWithRule(page: string, fill: Record<string, string>): Guide {
   const env = { PATH: pathWithAgent(), HOME: cwd, GIT_CONFIG_NOSYSTEM: '1', GIT_TERMINAL_PROMPT: '0' };
   const guide = new Guide(`docs/integrations/${page}.md`, { cwd, env, fill });
-  appendFileSync(join(instance.directory, 'policy.yaml'), `\n${guide.take()}\n`);
+  const active = readFileSync(join(instance.directory, 'policy.yaml'), 'utf8');
+  writeFileSync(join(cwd, 'next.yaml'), `${active}\n${guide.take()}\n`);
   return guide;
 }
 
@@ -107,7 +108,7 @@ it("a resource server accepts the agent's DPoP proof for an access token, even a
       payload.ath === hash('sha256', token, 'base64url');
     response.writeHead(isValid ? 200 : 401).end(payload.nonce);
   };
-  appendFileSync(join(instance.directory, 'policy.yaml'), `${guide.take()}\n`);
+  appendFileSync(join(cwd, 'next.yaml'), `${guide.take()}\n`);
   await guide.next();
   expect(guide.left()).toEqual([]);
   await shell('lastmile keys prepare payments/oauth --reason test --as operator');
@@ -193,7 +194,7 @@ it('gets a GitHub installation token, directly and through git', async () => {
   expect(settings).toContain(`\ngithub_api: ${origin}/api/v3\n`);
   writeFileSync(join(cwd, 'github.yaml'), settings);
   await guide.run('lastmile keys create payments/github --purpose sign --algorithm RS256 --as operator');
-  await guide.run('lastmile policy reload --as operator');
+  await guide.run('lastmile policy apply next.yaml --reason test --as operator');
   const key = createPublicKey((await guide.run('lastmile public-key payments/github --as payments')).printed);
 
   // GitHub's "Create an installation access token for an app", with a clock that is 30 seconds behind.

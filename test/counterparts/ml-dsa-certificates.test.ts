@@ -12,7 +12,6 @@ import { crlUrlOf, ParentCa, webProfile } from '../fakes/certificates/parent-ca.
 import { Guide } from '../fakes/commands/guide.ts';
 import { operator, PAYMENTS, refusal, workload } from '../fakes/instance/instance-clients.ts';
 import { startPublishingInstance, trustInstance } from '../fakes/instance/publishing-instance.ts';
-import { putFile } from '../fakes/instance-config.ts';
 import { until } from '../fault/broker/harness.ts';
 import { condaBin, jdkBin } from './conda.ts';
 import { NEWER_NSS, newerNssToken } from './newer-nss.ts';
@@ -52,12 +51,12 @@ counterpart('a CA that moves from ES256 to ML-DSA-65 on NSS', [...NEWER_NSS, GCC
   const read = (name: string): string => readFileSync(join(cwd, name), 'utf8');
   const profileInGuide = () => parse(guide.take('1. Create'))[0];
 
-  async function editPolicy(edit: (policy: { rules: object[]; certificateProfiles: object[] }) => unknown) {
+  function editPolicy(edit: (policy: { rules: object[]; certificateProfiles: object[] }) => unknown) {
     const text = readFileSync(join(instance.directory, 'policy.yaml'), 'utf8');
     // The first edit replaces the profile that `init` wrote.
     const policy = parse(text.replace('profiles: [root]', 'profiles: [web-server]'));
     edit(policy);
-    await putFile(instance, 'policy.yaml', stringify(policy));
+    writeFileSync(join(cwd, 'next.yaml'), stringify(policy));
   }
 
   const webServer = () => ({
@@ -127,8 +126,8 @@ counterpart('a CA that moves from ES256 to ML-DSA-65 on NSS', [...NEWER_NSS, GCC
     const { versions } = await admin.admin('GetKey', { key: KEY });
     expect(versions).toMatchObject([{ algorithms: ['ES256'] }]);
     issuers.push(new X509Certificate(await parent.certifyKey(versions[0].publicKeyPem)));
-    await editPolicy((policy) => (policy.certificateProfiles = [webServer()]));
-    await admin.admin('ReloadPolicy', {});
+    editPolicy((policy) => (policy.certificateProfiles = [webServer()]));
+    expect(await guide.run('lastmile policy apply next.yaml --reason test')).toMatchObject({ code: 0 });
   });
   afterAll(() => cleanUp.disposeAsync());
 
@@ -160,12 +159,12 @@ counterpart('a CA that moves from ES256 to ML-DSA-65 on NSS', [...NEWER_NSS, GCC
       operations: ['sign-certificate'],
       certificate: { profiles: ['pq-root'] },
     };
-    await editPolicy(({ rules, certificateProfiles }) => {
+    editPolicy(({ rules, certificateProfiles }) => {
       rules.push(rule);
       certificateProfiles.push(profileInGuide());
     });
     await guide.next('1. Create');
-    await editPolicy(({ rules, certificateProfiles }) => {
+    editPolicy(({ rules, certificateProfiles }) => {
       rules.at(-1).certificate.profiles.push('pq-intermediate');
       certificateProfiles.push({ ...profileInGuide(), issuer: read('pq-root.pem') });
     });
@@ -174,7 +173,7 @@ counterpart('a CA that moves from ES256 to ML-DSA-65 on NSS', [...NEWER_NSS, GCC
     const postQuantum = generateKeyPairSync('ml-dsa-44').publicKey;
     expect((await refusal(issue(postQuantum))).message).toContain('needs `mlDsaSubjects: true`');
     issuers.push(...['pq-ca-1.pem', 'pq-ca-2.pem'].map((name) => new X509Certificate(read(name))));
-    await editPolicy(({ certificateProfiles }) => {
+    editPolicy(({ certificateProfiles }) => {
       certificateProfiles[0] = { ...webServer(), mlDsaIssuer: true, mlDsaSubjects: true };
     });
     await guide.follow('3. Switch');

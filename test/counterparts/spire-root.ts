@@ -24,7 +24,8 @@ export async function createSpireRoot(instance: RunningInstance, bin: string) {
     expect(code, `${command}\n${printed}`).toBe(0);
     return printed;
   };
-  const file = join(instance.directory, 'policy.yaml');
+  await sh('lastmile policy show --out next.yaml');
+  const file = join(cwd, 'next.yaml');
   const policy = parse(readFileSync(file, 'utf8'));
   for (const step of ['1.', '2.']) {
     const {
@@ -40,7 +41,7 @@ export async function createSpireRoot(instance: RunningInstance, bin: string) {
   const addIssuer = async (name: string) => {
     policy.certificateProfiles.at(-1).issuer += read(name);
     writeFileSync(file, stringify(policy));
-    await sh('lastmile policy reload');
+    await sh('lastmile policy apply next.yaml --reason issuer');
   };
   return { guide, cwd, env, read, sh, addIssuer };
 }

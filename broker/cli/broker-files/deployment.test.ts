@@ -1,13 +1,16 @@
 // @module-tag heavy
 
-import fs, { globSync, readFileSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
+import { generateKeyPairSync } from 'node:crypto';
+import fs, { readFileSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
 import { syncBuiltinESMExports } from 'node:module';
 import { afterAll, beforeEach, expect, it, onTestFinished, vi } from 'vitest';
 import { CommandLine } from '../../../test/fakes/commands/command-line.ts';
 import { SMALLEST_CONFIG } from '../../../test/fakes/instance/smallest-config.ts';
+import { refusal } from '../../../test/fakes/network/fake-broker.ts';
 import { defaultInstance } from '../../client/default-instance.ts';
 import { fileStamp } from '../../common/fs/file-stamp.ts';
 import type { BrokerFiles__Output } from '../../proto/gen/lastmile/v1/BrokerFiles.ts';
+import { policyHash } from '../../server/policy/history.ts';
 import { findDeployment } from '../commands/ca/authority/ca-connection.ts';
 import type { CliContext } from '../shared/context.ts';
 import { deploymentFromReport } from './deployment.ts';
@@ -22,12 +25,16 @@ rules:
   - { id: workload.app.a, workloads: ["spiffe://example.org/app"], keys: [a], operations: [verify] }
 `;
 
-function report(files: object, recoveryHold = false): void {
+const EARLIER = `${POLICY}# earlier\n`;
+let proposed: { content: Buffer; base: string } | undefined;
+
+function report(files: object, active = POLICY): void {
   const paths = { config: '/host/lastmile.yaml', policy: '/host/policy.yaml' };
-  cli.answers('GetPolicy', {
-    content: Buffer.from(POLICY),
-    recoveryHold,
-    files: { ...paths, trustDomains: ['example.org'], administrators: [ALICE], ...files },
+  cli.broker.answers.set('GetPolicy', (request) => {
+    const stored = [active, EARLIER].map((text) => Buffer.from(text));
+    const content = stored.find((text) => [policyHash(text), ''].includes(request.policyHash));
+    if (content === undefined) throw refusal('REQUEST_INVALID', 'no');
+    return { content, files: { ...paths, trustDomains: ['example.org'], administrators: [ALICE], ...files } };
   });
 }
 
@@ -48,7 +55,7 @@ function denyAccess(): void {
 }
 
 beforeEach(() => {
-  for (const file of globSync(at('{kustomization,policy.after-*}.yaml'))) rmSync(file);
+  rmSync(at('kustomization.yaml'), { force: true });
   writeFileSync(
     at('lastmile.yaml'),
     `${SMALLEST_CONFIG}tokens: [{ name: a, module: /m.so, label: a, pin: { file: pin } }]\n`,
@@ -57,16 +64,21 @@ beforeEach(() => {
   report({ configStamp: 'another file' });
   cli.answers('ListKeyVersions', {});
   cli.answers('DiffConfiguration', {});
+  cli.answers('ActivatePolicy', {});
+  proposed = undefined;
+  cli.broker.answers.set('ProposePolicy', (request) => {
+    proposed = request;
+    return { policyHash: 'sha256:new', approved: true };
+  });
 });
 
 it("edits the policy file only if the broker's stamp shows that it reads this directory", async () => {
-  const { code, out, err } = await run('workload remove app');
-  expect(code, err).toBe(1);
-  expect(out).toContain("to /host/policy.yaml on the broker's host");
+  expect(await run('workload remove app')).toMatchObject({ code: 0 });
+  expect(proposed?.base).toBe(policyHash(Buffer.from(POLICY)));
+  expect(cli.seen).toMatchObject({ policyHash: 'sha256:new', reason: 'remove the workload app' });
   expect(readFileSync(at('policy.yaml'), 'utf8')).toBe(POLICY);
 
   report({ configStamp: await fileStamp(at('lastmile.yaml')) });
-  cli.answers('ReloadPolicy', {});
   await run('workload remove app');
   expect(readFileSync(at('policy.yaml'), 'utf8')).not.toContain('workload.app');
 });
@@ -150,20 +162,30 @@ it('does not plan an issuer from a lastmile.yaml that the broker does not use', 
 
 it('does not let a stale overlay undo the active policy', async () => {
   makeOverlay();
-  writeFileSync(at('policy.yaml'), `${POLICY}# earlier\n`);
-  expect((await run('workload remove app')).err).toContain('has an earlier policy');
+  writeFileSync(at('policy.yaml'), EARLIER);
+  expect(await run('workload remove app')).toMatchObject({ code: 0 });
+  expect(String(proposed?.content)).not.toContain('earlier');
+  expect(readFileSync(at('policy.yaml'))).toEqual(proposed?.content);
 });
 
-it("after a recovery, refuses to edit a stale overlay, and sends the operator's choice to the broker", async () => {
+it("continues an overlay's undeployed edits in its file", async () => {
   makeOverlay();
-  report({}, true);
-  writeFileSync(at('policy.yaml'), `${POLICY}# earlier\n`);
-  expect((await run('workload remove app')).err).toContain('has a superseded policy');
-  const activate = vi.fn(() => ({}));
-  cli.broker.answers.set('ActivatePolicy', activate);
-  expect(await run('policy activate --hash sha256:stored --reason keep')).toMatchObject({ code: 0 });
-  expect(activate).toHaveBeenCalledOnce();
-  expect(readFileSync(at('policy.yaml'), 'utf8')).toBe(POLICY);
+  writeFileSync(at('policy.yaml'), `# undeployed\n${POLICY}`);
+  expect((await run('workload remove app')).out).toContain('kubectl apply');
+  expect(readFileSync(at('policy.yaml'), 'utf8')).toMatch(/^# undeployed(?!.*workload.app)/s);
+  expect(proposed).toBeUndefined();
+});
+
+it("does not skip a quorum's votes through an overlay's file", async () => {
+  const publicKey = JSON.stringify(generateKeyPairSync('ed25519').publicKey.export({ format: 'jwk' }));
+  const quorum = '[sign], quorum: { approvals: 1, of: all, within: 1h }';
+  const active = `${POLICY.replace('[verify]', quorum)}groups: { all: [ann] }
+approvers: [{ id: ann, keys: [{ method: jws, publicKey: '${publicKey}' }] }]\n`;
+  makeOverlay();
+  report({}, active);
+  writeFileSync(at('policy.yaml'), `# undeployed\n${active}`);
+  expect((await run('workload remove app')).err).toContain('needs the votes of workload.app.a');
+  expect(readFileSync(at('policy.yaml'), 'utf8')).toContain('workload.app.a');
 });
 
 it('does not copy a private key into the ConfigMap', async () => {
@@ -179,15 +201,6 @@ it('in a cluster, --at-once activates the rule and records it in the overlay', a
   cli.answers('ListKeyVersions', {
     keys: [{ key: 'b', state: 'active', purpose: 'sign', algorithms: ['ES256'] }],
   });
-  const getActive = cli.broker.answers.get('GetPolicy')!;
-  let proposed: unknown;
-  cli.broker.answers.set('ProposePolicy', ({ content }) => {
-    proposed = content;
-    return { policyHash: 'sha256:new' };
-  });
-  cli.broker.answers.set('GetPolicy', (request, call) =>
-    request.policyHash === 'sha256:new' ? { content: proposed } : getActive(request, call),
-  );
   const activate = vi.fn(() => ({}));
   cli.broker.answers.set('ActivatePolicy', activate);
   const add = 'workload add b --key b --allow sign --spiffe-id spiffe://example.org/b';

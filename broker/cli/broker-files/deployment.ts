@@ -10,6 +10,7 @@ import { CliError, EXIT } from '../../common/errors/cli-error.ts';
 import { fileStamp } from '../../common/fs/file-stamp.ts';
 import { isDenied } from '../../common/text/read-file.ts';
 import type { BrokerFiles__Output } from '../../proto/gen/lastmile/v1/BrokerFiles.ts';
+import type { GetPolicyResponse__Output } from '../../proto/gen/lastmile/v1/GetPolicyResponse.ts';
 import {
   ConfigError,
   type LastmileConfig,
@@ -143,11 +144,17 @@ function remoteDeployment(file: string, files: BrokerFiles__Output): Deployment 
 
 /** True if the broker has stored this policy, so a file with it holds no work that could be lost. */
 export async function isStoredPolicy(client: ControlClient, content: Uint8Array): Promise<boolean> {
+  return (await findStoredPolicy(client, content)) !== undefined;
+}
+
+export async function findStoredPolicy(
+  client: ControlClient,
+  content: Uint8Array,
+): Promise<GetPolicyResponse__Output | undefined> {
   try {
-    await client.admin('GetPolicy', { policyHash: policyHash(content) });
-    return true;
+    return await client.admin('GetPolicy', { policyHash: policyHash(content) });
   } catch (error) {
-    if (error instanceof LastmileError && error.reason === 'REQUEST_INVALID') return false;
+    if (error instanceof LastmileError && error.reason === 'REQUEST_INVALID') return undefined;
     throw error;
   }
 }

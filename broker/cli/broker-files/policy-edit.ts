@@ -2,6 +2,8 @@
 
 import type { ControlClient } from '../../client/control-client.ts';
 import { LastmileError } from '../../client/transport/errors.ts';
+import { CliError, EXIT } from '../../common/errors/cli-error.ts';
+import { replaceFile } from '../../common/fs/replace-file.ts';
 import { policyHash } from '../../server/policy/history.ts';
 import type { CliContext } from '../shared/context.ts';
 
@@ -40,4 +42,9 @@ export async function asAuthor<T>(
     }
     throw error;
   }
+}
+
+export async function replaceUnchanged(file: string, expected: Buffer, content: Buffer): Promise<void> {
+  if (await replaceFile(file, content, { expected })) return;
+  throw new CliError(EXIT.failed, `${file} changed while this command ran: repeat the command`);
 }

@@ -2,6 +2,7 @@
 
 import { CliError, EXIT } from '../../common/errors/cli-error.ts';
 import { printable } from '../shared/output.ts';
+import { approvalRequired } from '../shared/votes.ts';
 import type { Deployment } from './deployment.ts';
 
 const numbered = (steps: Iterable<string>): string[] => [...steps].map((step, i) => `${i + 1}. ${step}`);
@@ -19,8 +20,18 @@ export function blockedBy(problem: string, steps: Iterable<string>): CliError {
   return new CliError(EXIT.failed, problem, { advice: numbered([...steps, 'repeat this command']) });
 }
 
-/** An edited overlay is a finished job, but a file that waits for another host is not. */
-export function requireDelivered({ remote }: Deployment, steps: ReadonlySet<string>): void {
+/** An edited overlay is a finished job, but a change that waits for another host or for unforeseen votes is not. */
+export function requireDelivered(
+  { remote, awaited }: Deployment & { readonly awaited: ReadonlySet<string> },
+  steps: ReadonlySet<string>,
+): void {
+  const [approval] = awaited;
+  if (approval !== undefined) {
+    throw approvalRequired(
+      approval,
+      'the change weakens a quorum, and is not active until it has those votes',
+    );
+  }
   if (remote === undefined || steps.size === 0) return;
   throw new CliError(
     EXIT.failed,

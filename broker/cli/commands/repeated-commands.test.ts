@@ -154,6 +154,7 @@ it.each([
 
 it.each([true, false])('`tenants apply` and `cluster add` report unchanged: %s', async (unchanged) => {
   writeFileSync(cli.path('tenant.yaml'), 'version: 1\n');
+  cli.answers('GetTenantPolicy', { content: Buffer.from('version: 1\n') });
   for (const method of ['SetTenantPolicy', 'AddClusterMember']) cli.answers(method, { unchanged });
   expect(await changed('tenants apply tenant.yaml --reason r')).toBe(!unchanged);
   expect(await changed('cluster add --origin a --public-key k --reason r')).toBe(!unchanged);

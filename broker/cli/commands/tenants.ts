@@ -9,18 +9,23 @@ import { formatSourceIssue, PolicyError } from '../../../policy/source/source-is
 import { composePolicy } from '../../../policy/tenants/compose.ts';
 import { MAX_TENANT_BYTES, splitPolicy, withTenantFile } from '../../../policy/tenants/parts.ts';
 import type { ControlClient } from '../../client/control-client.ts';
+import { lastmileLine, withOptions } from '../../common/command-hint.ts';
 import { CliError, EXIT } from '../../common/errors/cli-error.ts';
 import type { Confirmation__Output } from '../../proto/gen/lastmile/v1/Confirmation.ts';
 import type { SetTenantPolicyResponse__Output } from '../../proto/gen/lastmile/v1/SetTenantPolicyResponse.ts';
+import { readBase, recordBase, requireCurrent } from '../broker-files/file-base.ts';
 import { readFileBytes, writeOutput } from '../input/files.ts';
 import { warnOfFindings } from '../input/policy-file.ts';
+import { WAIT_OPTION } from '../input/request-options.ts';
 import { CONTROL } from '../runner/connections.ts';
 import { commandsOf, type Input } from '../runner/runner.ts';
 import { OUT, REASON } from '../shared/common-options.ts';
 import type { CliContext } from '../shared/context.ts';
+import { isDenial } from '../shared/denied-request.ts';
 import type { FlagsOf } from '../shared/options.ts';
 import { fields, json, printable, printableFile, table, write } from '../shared/output.ts';
 import { gainsFieldIfAny } from '../shared/policy-gains.ts';
+import { openApproval, waitForVotes } from '../shared/votes.ts';
 
 const TENANT = {
   '--tenant <id>': 'tenant ID; operators need it, and owners default to their own tenant',
@@ -94,6 +99,7 @@ function addShow(tenants: Command, context: CliContext): void {
     run: (client, { flags }) => client.admin('GetTenantPolicy', { tenant: flags.tenant ?? '' }),
     data: ({ content }, { flags }) => (flags.out === undefined ? printableFile(content.toString()) : content),
     json: ({ content, ...about }) => ({ ...about, content: content.toString() }),
+    verdict: ({ content }, { flags: { out } }) => out && recordBase(context, out, content),
   });
 }
 
@@ -118,13 +124,13 @@ function addCheck(tenants: Command, context: CliContext): void {
 function addApply(tenants: Command, context: CliContext): void {
   commandsOf(tenants, context)('apply', {
     description:
-      "Replace a tenant's active policy file. If the policy has `governance`, run the command again after the change is approved.",
+      "Replace a tenant's active policy file. If the change needs votes, repeat the command once they are cast.",
     arguments: FILE,
-    options: { ...REASON, ...TENANT },
+    options: { ...REASON, ...TENANT, ...WAIT_OPTION },
     examples: ['lastmile tenants apply payments.yaml --reason "CHG-7: the new API signs"'],
     connection: CONTROL,
     prepare: readTenantFile,
-    run: (client, input) => submitPolicy(client, input, { reason: input.flags.reason }),
+    run: applyFile,
     async text(answer) {
       await printWarnings(context, answer.warnings);
       return fields([
@@ -138,6 +144,42 @@ function addApply(tenants: Command, context: CliContext): void {
       return { tenant, policyHash, warnings, log, gains, changed: !unchanged };
     },
   });
+}
+
+async function applyFile(
+  client: ControlClient,
+  input: FileInput &
+    Input<unknown, FlagsOf<typeof REASON & typeof WAIT_OPTION>> & { readonly prepared: Buffer },
+): Promise<SetTenantPolicyResponse__Output> {
+  const { context, flags, prepared: content } = input;
+  const { file } = input.args;
+  await refuseOutdatedFile(client, input);
+  const submit = () => submitPolicy(client, input, { reason: flags.reason });
+  const answer = await submit().catch(async (error: unknown) => {
+    const approval = openApproval(error);
+    if (approval === undefined || !flags.waitForApproval) throw error;
+    await waitForVotes({ client, context }, approval, flags.waitForApproval);
+    return await submit();
+  });
+  await recordBase(context, file, content);
+  return answer;
+}
+
+/** A role that may not read the tenant's file cannot have made its own from that. */
+async function refuseOutdatedFile(
+  client: ControlClient,
+  { context, args: { file }, flags, prepared: content }: FileInput & { readonly prepared: Buffer },
+): Promise<void> {
+  const base = await readBase(context, file);
+  if (base === undefined) return;
+  const active = await client
+    .admin('GetTenantPolicy', { tenant: flags.tenant ?? '' })
+    .catch((error: unknown) => {
+      if (!isDenial(error)) throw error;
+    });
+  if (active === undefined) return;
+  const show = withOptions(lastmileLine`tenants show --out FILE`, { tenant: flags.tenant });
+  requireCurrent(context, file, { base, active: active.content, content }, show);
 }
 
 async function readTenantFile({ context, args: { file } }: FileInput): Promise<Buffer> {

@@ -15,15 +15,19 @@ export function requestIdOptions(help: string) {
   return { '--request-id <id>': { help, parse: requestId } };
 }
 
+export const WAIT_OPTION = {
+  '--wait-for-approval <duration>': {
+    help: 'if the request needs approval, wait up to this long, such as 15m',
+    parse: seconds,
+  },
+} as const;
+
 export const KEY_USE_OPTIONS = {
   ...requestIdOptions(
     'idempotency key of 16 to 64 bytes: a retry that the broker recognises by it is not charged twice',
   ),
   ...CONTEXT_OPTIONS,
-  '--wait-for-approval <duration>': {
-    help: 'if the request needs approval, wait up to this long, such as 15m',
-    parse: seconds,
-  },
+  ...WAIT_OPTION,
   '--emergency': 'break-glass: use an emergency rule, which triggers notifications; say why with --reason',
 } as const;
 

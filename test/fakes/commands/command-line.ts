@@ -12,8 +12,9 @@ import type { DoctorReport } from '../../../broker/cli/shared/doctor-report.ts';
 import { tasks } from '../../../broker/cli/shared/local-tasks.ts';
 import { fileStamp } from '../../../broker/common/fs/file-stamp.ts';
 import { parseConfig } from '../../../broker/server/config/config.ts';
+import { policyHash } from '../../../broker/server/policy/history.ts';
 import { SvidIssuer } from '../identity/svid-files.ts';
-import { FakeBroker } from '../network/fake-broker.ts';
+import { FakeBroker, refusal } from '../network/fake-broker.ts';
 
 const BROKER = 'spiffe://example.org/lastmile/broker';
 const PROFILES = {
@@ -83,14 +84,24 @@ export class CommandLine {
     });
   }
 
-  /** Stubs `GetPolicy` as a broker that reads the instance's lastmile.yaml. */
+  /** Stubs a broker that reads the instance's lastmile.yaml, needs no votes, and cannot write its policy file. */
   answersPolicy(content: Buffer | (() => Buffer)): void {
-    this.broker.answers.set('GetPolicy', async () => {
+    const stored = new Map<unknown, Buffer>();
+    const store = (text: Buffer) => stored.set(policyHash(text), text);
+    this.broker.answers.set('GetPolicy', async (request) => {
       const file = this.path('.lastmile/lastmile.yaml');
       const { administrators, trustDomain } = parseConfig(readFileSync(file), { file });
       const files = { configStamp: await fileStamp(file), administrators, trustDomains: [trustDomain] };
-      return { content: typeof content === 'function' ? content() : content, files };
+      const active = typeof content === 'function' ? content() : content;
+      const text = store(active).get(request.policyHash || policyHash(active));
+      if (text === undefined) throw refusal('REQUEST_INVALID', 'no');
+      return { policyHash: policyHash(text), content: text, files };
     });
+    this.broker.answers.set('ProposePolicy', (request) => {
+      store(request.content as Buffer);
+      return { policyHash: policyHash(request.content as Buffer), approved: true };
+    });
+    this.broker.answers.set('ActivatePolicy', (request) => ({ policyHash: request.policyHash }));
   }
 
   /** Clears the stubs and the recorded request between tests. */

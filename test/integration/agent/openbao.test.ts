@@ -23,7 +23,8 @@ beforeAll(async () => {
   instance = await startInstance();
   const cwd = instance.directory;
   guide = new Guide('docs/integrations/openbao.md', { cwd, env: { LASTMILE_INSTANCE: cwd } });
-  await appendFile(join(cwd, 'policy.yaml'), guide.take('1.').replace('rules:', ''));
+  await guide.run('lastmile policy show --out next.yaml');
+  await appendFile(join(cwd, 'next.yaml'), guide.take('1.').replace('rules:', ''));
   await guide.next('1.');
   const command = guide.take('2.').replace(/ --socket \S+/, '');
   agent = await startAgent([...command.split(' ').slice(1), '--instance', cwd, '--timeout', '60s']);

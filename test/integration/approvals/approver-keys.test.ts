@@ -18,7 +18,7 @@ const commandsUnder = (page: string, heading: string): RegExpMatchArray =>
     .find((section) => section.startsWith(heading))!
     .match(/(?<=^lastmile ).*/gm)!;
 
-const [diff, propose, activate] = commandsUnder('docs/guides/rotate-credentials.md', 'Approver keys');
+const [apply] = commandsUnder('docs/guides/rotate-credentials.md', 'Approver keys');
 const [show, approve] = commandsUnder(
   'docs/reference/credential-changes.md',
   'Votes of a removed approver key',
@@ -63,13 +63,13 @@ approvers:\n${alice.block}${bob.block}`,
     next,
     readFileSync(file, 'utf8').replace(/(id: alice.*publicKey: )'.*'/, `$1'${key.publicKey}'`),
   );
-  expect(await run(diff!)).toContain('open approvals lose');
   copyFileSync(next, file);
   await run('policy reload', false);
-  const proposal = await run(propose!);
+  const proposal = await run(apply!, false);
+  expect(proposal).toContain('open approvals lose');
   expect(await run(show!.replace('ID', id))).toMatch(/state: +approved/);
   await agree(idIn(proposal), 'bob');
-  await run(activate!.replace('HASH', /--hash (\S+)/.exec(proposal)![1]!));
+  await run(apply!);
 
   expect(await run(show!.replace('ID', id))).toMatch(
     /votes: +1 of 2.*no longer counts: signs with a key that is not enrolled/s,

@@ -69,8 +69,6 @@ it('keeps a superseded policy file inactive through reloads and an upgrade, unti
   await instance.says(/policy not reloaded/);
   await run('config', 'reload');
   await run('upgrade', '--reason', 'test');
-  const added = await lastmile(instance, ['client', 'add', 'backup', '--role', 'backups']);
-  expect(added.err).toContain('has a superseded policy, so nothing was changed');
   expect(await status()).toMatchObject({ policyHash, policyRefusal: expect.stringContaining('superseded') });
 
   const [, keep = ''] = /to keep the stored policy, run `lastmile (.*)`/.exec(await run('status')) ?? [];

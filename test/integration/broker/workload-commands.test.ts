@@ -168,7 +168,7 @@ describe('`workload add` and `workload remove` with a certificate identity', () 
     await refuse('workload add orders --key orders/data --allow decrypt', 'other keys or workloads');
   });
 
-  it('restores the policy file if the reload is rejected', async () => {
+  it('leaves the policy file alone if the caller may not change the policy', async () => {
     const id = 'spiffe://example.org/human/viewer';
     await succeed(`client add viewer --spiffe-id ${id}`);
     await editPolicyForTest(
@@ -178,7 +178,7 @@ describe('`workload add` and `workload remove` with a certificate identity', () 
         allow: { methods: ['Admin.GetPolicy', 'Admin.ListKeyVersions'] },
       }),
     );
-    await refuse('workload add orders --key orders/data --allow decrypt --as viewer', 'ReloadPolicy');
+    await refuse('workload add orders --key orders/data --allow decrypt --as viewer', 'ProposePolicy');
   });
 
   it('replaces a deleted certificate and key', async () => {

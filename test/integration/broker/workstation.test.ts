@@ -4,7 +4,7 @@
 
 import { execFileSync } from 'node:child_process';
 import { generateKeyPairSync, sign, X509Certificate } from 'node:crypto';
-import { cpSync, existsSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { existsSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
@@ -126,14 +126,13 @@ describe.runIf(process.getuid?.() === 0)('from a workstation', { timeout: 240_00
     await run(`sign billing/jwt keys.json --out keys.sig --target ${target}`, 'pod');
   });
 
-  it('rolls the policy back through the overlay', async () => {
+  it('changes the policy and rolls it back, and keeps the overlay current', async () => {
     const before = read('overlay/policy.yaml');
     const { policyHash } = JSON.parse(await run('status --json'));
-    expect(await run('workload remove billing')).toContain('rules to remove');
-    await apply();
-    expect(await run(`policy activate --hash ${policyHash} --reason undo`)).toContain('kubectl apply');
+    expect(await run('workload remove billing')).toContain('removed rules');
+    expect(read('overlay/policy.yaml')).not.toContain('workload.billing');
+    await run(`policy activate --hash ${policyHash} --reason undo`);
     expect(read('overlay/policy.yaml')).toBe(before);
-    expect((await attempt('workload remove billing')).err).toContain('has an earlier policy');
     await apply();
   });
 
@@ -141,16 +140,11 @@ describe.runIf(process.getuid?.() === 0)('from a workstation', { timeout: 240_00
     ['profile', 'true'],
     ['copy', 'cp overlay/lastmile.yaml overlay/policy.yaml copy'],
     ['unrelated', 'echo "nonsense: 1" >unrelated/lastmile.yaml'],
-  ])('prepares a change for the host in a directory that is a %s', async (name, prepare) => {
+  ])('changes the policy from a directory that is a %s', async (name, prepare) => {
     sh(
       `mkdir -p ${name}/client; cp overlay/client/operator* ${name}/client; cp overlay/trust-bundle.pem ${name}; ${prepare}`,
     );
     const add = `workload add ${name} --key ${name}/key --allow sign`;
-    const { code, out, err } = await attempt(add, name);
-    expect({ code, err }).toMatchObject({ code: 1, err: expect.stringContaining('on another host') });
-    const [, draft = ''] = /copy (\S+) to \/run\/config\/policy.yaml/.exec(out) ?? [];
-    cpSync(draft, at('overlay/policy.yaml'));
-    await apply();
     await run(add, name);
     await run(`sign ${name}/key keys.json --out ${name}.sig --as ${name}`, name);
     expect((await attempt('ca renew broker', name)).err).toContain('ca renew --export');

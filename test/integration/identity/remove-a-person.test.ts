@@ -96,7 +96,12 @@ ${people.tess.block.replace('id: tess', 'id: shop.tess')}groups:
     ['a wildcard', human('*'), 2, /not one SPIFFE ID/],
     ['a name that may be a workload', API, 1, /alsoRequestsAs.*client remove approver\/bob --also/s],
     ['removing oneself', 'bob --as bob', 1, /^bob is still an administrator.*you are connected as/s],
-    ['a role that cannot finish', 'ann --as cy', 1, /allows Admin.ReloadPolicy.*freeze approver ann/s],
+    [
+      'a role that cannot finish',
+      'ann --as cy',
+      1,
+      /allows Admin.ProposePolicy, Admin.ActivatePolicy.*freeze approver ann/s,
+    ],
   ])('changes nothing for %s', async (_, words, code, message) => {
     const before = await state();
     const result = await remove(words);
@@ -198,8 +203,7 @@ governance: { approvals: 2, of: security, within: 1h }
     const { proposal } = await json('client remove bob --reason left');
     expect((await approve(instance, people.bob, proposal.approval)).code).toBe(1);
     for (const id of ['ann', 'cy']) await approve(instance, people[id], proposal.approval);
-    expect((await json('client remove bob --reason left')).proposal).toMatchObject({ approved: true });
-    expect((await run(`policy activate --hash ${proposal.policyHash} --reason left`)).code).toBe(0);
+    expect(await json('client remove bob --reason left')).not.toHaveProperty('proposal');
     expect(read('policy.yaml')).not.toContain('bob');
 
     expect((await run(`unfreeze workload ${human('robert')} --reason mine --as bob`)).code).toBe(0);

@@ -198,7 +198,7 @@ it.each([
   },
 );
 
-it('resumes after the policy was written but not reloaded', async () => {
+it('resumes if the policy file already has its change', async () => {
   const before = read('policy.yaml');
   await output(setUp('--role', 'audit=approver'));
   const after = read('policy.yaml');

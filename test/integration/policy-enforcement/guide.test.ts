@@ -16,7 +16,6 @@ let instance: RunningInstance;
 beforeAll(async () => {
   instance = await startInstance();
   const file = (name: string): string => join(instance.directory, name);
-  await writeFile(file('next.yaml'), policy);
   await writeFile(file('cases.yaml'), cases);
   await writeFile(file('claims.json'), '{"aud": "https://bank.example", "lifetime": 900, "seq": 1}');
   const client = await workload(instance, 'payments');
@@ -44,11 +43,13 @@ it('the policy guide works as written', async () => {
   for (const command of commands) {
     if (command.includes('sha256:HEX')) continue;
     said[command.split(' ').slice(1, 3).join(' ')] = await run(command);
+    if (command.endsWith('--out next.yaml')) await writeFile(join(instance.directory, 'next.yaml'), policy);
   }
   expect(said).toMatchObject({
     'policy check': expect.stringContaining('valid: 2 allow rules, 1 deny rules'),
     'policy test': expect.stringContaining('2'),
     'policy simulate': expect.any(String),
+    'policy history': expect.stringMatching(/^reason: +CHG-7/m),
     'policy explain': expect.stringContaining('deny'),
     'clock accept': expect.stringContaining('log entry'),
   });

@@ -169,8 +169,11 @@ describe('the author of a change', () => {
     await guide.follow();
     expect(guide.left()).toEqual([]);
     await run('workload remove orders');
-    expect(await latest()).toMatchObject({ by: OPERATOR, isAnnounced: true });
-    expect(await lastmile('history', '--limit', '1')).toContain(`\nannounced by: ${OPERATOR}\n`);
+    expect(await latest()).toMatchObject({
+      by: OPERATOR,
+      isAnnounced: false,
+      reason: 'remove the workload orders',
+    });
     expect(await run('audit grants --workload spiffe://example.org/workload/orders')).toMatch(
       /took\s+access/,
     );
@@ -182,6 +185,13 @@ describe('the author of a change', () => {
     expect(await latest()).toMatchObject({ by: OPERATOR, isAnnounced: false });
     expect(await lastmile('history', '--limit', '1')).toMatch(/^by: +spiffe:/m);
     await lastmile('activate', '--hash', activations[0].policyHash, '--reason', 'test');
+  });
+
+  it('is a claim if the caller announced an edit of the file', async () => {
+    const edit = { before: await readFile(file), after: Buffer.from(`${original}# announced\n`) };
+    await asAuthor({ client: admin, context: {} }, edit, () => writeFile(file, edit.after));
+    await lastmile('reload');
+    expect(await lastmile('history', '--limit', '1')).toContain(`\nannounced by: ${OPERATOR}\n`);
   });
 
   it('is unknown for the first policy', async () => {

@@ -39,7 +39,7 @@ async function signWith(...names: string[]): Promise<void> {
 
 beforeAll(async () => {
   at = new OnCall(await startInstance({ prepare: moveData }));
-  runbook = at.open('approver-keys-lost.md');
+  runbook = at.open('approver-keys-lost.md').without('Override');
   await writeProfiles(at.instance);
   const people = APPROVERS.map(
     (id) =>
@@ -65,8 +65,8 @@ it(
     await runbook.follow('2.');
     await runbook.next('3.');
     replaceKey('alice');
-    const [, HASH = '', APPROVAL = ''] = /policy: +(\S+)\napproval: +(\S+)/.exec(await runbook.next('3.'))!;
-    await runbook.follow('Steps', { HASH, APPROVAL });
+    const [, APPROVAL = ''] = /approval: +(\S+)/.exec(await runbook.next('3.'))!;
+    await runbook.follow('Steps', { APPROVAL });
     await signWith('alice', 'carol');
   },
 );

@@ -24,7 +24,7 @@ import { withAdministrator } from '../ca/authority/ca-connection.ts';
 import { isIdentityFrozen } from '../ca/authority/eligibility.ts';
 import { clientIdentityFiles, readCertificate, spiffeIdIn } from '../ca/authority/identity-files.ts';
 import { caFiles } from '../ca/authority/own-ca.ts';
-import { proposalText } from '../policy/policy-versions.ts';
+import { proposalText } from '../policy/proposal.ts';
 import {
   bundleField,
   fileStep,

@@ -1,29 +1,37 @@
-/** Defines `lastmile policy activate`, which activates a stored policy at once, in stages or through an overlay. */
+/** Defines `lastmile policy activate`, which activates a stored policy at once or in stages. */
 
+import { existsSync } from 'node:fs';
+import { resolve } from 'node:path';
 import type { Command } from 'commander';
 import type { ControlClient } from '../../../client/control-client.ts';
 import { lastmile } from '../../../common/command-hint.ts';
+import { messageOf } from '../../../common/unknown.ts';
 import type { ActivatePolicyRequest } from '../../../proto/gen/lastmile/v1/ActivatePolicyRequest.ts';
-import type { PolicyStage__Output } from '../../../proto/gen/lastmile/v1/PolicyStage.ts';
+import { deploymentFromReport } from '../../broker-files/deployment.ts';
+import { updatePolicyFile } from '../../broker-files/policy-copy.ts';
 import { ANSWER, type Answer } from '../../runner/answer.ts';
 import { CONTROL } from '../../runner/connections.ts';
 import { commandsOf, type Input } from '../../runner/runner.ts';
 import { REASON } from '../../shared/common-options.ts';
+import type { ConnectionFlags } from '../../shared/connection.ts';
 import type { CliContext } from '../../shared/context.ts';
 import type { FlagsOf } from '../../shared/options.ts';
 import { fields } from '../../shared/output.ts';
 import { gainsFieldIfAny } from '../../shared/policy-gains.ts';
 import { ROLLOUT_OPTIONS, requireCompleted, rolloutOf, stageText, waitForRollout } from './policy-stages.ts';
 
+type ActivationInput = Input<unknown, FlagsOf<typeof ROLLOUT_OPTIONS> & ConnectionFlags>;
+
 interface Activation extends Answer {
-  /** The staged rollout, if the command waited for its end. */
-  readonly ended?: PolicyStage__Output | undefined;
+  readonly json: object;
+  /** False while a staged rollout runs, and if it rolled back. */
+  readonly isActive: boolean;
 }
 
 export function addActivate(policy: Command, context: CliContext): void {
   commandsOf(policy, context)('activate', {
     description:
-      "Activate an earlier policy or an approved proposal. Also writes it to the broker's policy file. In a cluster, it applies to all brokers: immediately if it grants no new access, otherwise through a staged rollout. For operators.",
+      'Activate an earlier policy or a proposal. Also writes it to the policy file, if that is writable. In a cluster, it applies to all brokers: immediately if it grants no new access, otherwise through a staged rollout. For operators.',
     options: {
       '--hash <sha256:hex>': {
         help: 'policy hash, from `policy history` or `policy propose`',
@@ -37,44 +45,57 @@ export function addActivate(policy: Command, context: CliContext): void {
     ],
     connection: CONTROL,
     prepare: ({ flags }) => ({ policyHash: flags.hash, reason: flags.reason, ...rolloutOf(flags) }),
-    async run(client, input): Promise<Answer> {
-      const { hash, detach } = input.flags;
-      const { overlayPolicy, recordInOverlay, restoreInOverlay } = await import('./overlay-policy.ts');
-      const overlay = await overlayPolicy(client, input);
-      if (overlay?.isFileAuthoritative && !overlay.recoveryHold) {
-        return restoreInOverlay(context, client, hash, overlay);
-      }
-      const activation = await activate(client, input.prepared, input);
-      if (overlay === undefined) return activation;
-      if (activation.ended && activation.ended.state !== 'completed') return activation;
-      const update = lastmile`policy show --out ${overlay.file}`;
-      if (detach) context.warn?.(`when the rollout completes, run ${update}`);
-      else await recordInOverlay(context, client, overlay.file, hash);
-      return activation;
-    },
+    run: (client, input): Promise<Answer> => activate(client, input.prepared, input),
     ...ANSWER,
   });
 }
 
-async function activate(
+/** Waits for a staged rollout unless `--detach` is given, and then updates the instance's policy file. */
+export async function activate(
   client: ControlClient,
   request: ActivatePolicyRequest,
-  { context, flags, say }: Input<unknown, FlagsOf<typeof ROLLOUT_OPTIONS>>,
+  input: ActivationInput,
 ): Promise<Activation> {
+  const { context, flags, say } = input;
   // Starting a rollout does not activate the policy, so do not report cluster confirmations for it.
   if (request.stages) client.onConfirmation = undefined;
-  const { policyHash, stage: started, gains, unchanged, log } = await client.admin('ActivatePolicy', request);
+  const activated = await client.admin('ActivatePolicy', request);
+  const { policyHash, stage: started, gains, unchanged, warning, log } = activated;
+  if (warning) context.warn?.(warning);
   if (!started) {
+    await updateInstance(client, input, policyHash);
     const text = fields([['policy', policyHash], ['log entry', log?.leafIndex], gainsFieldIfAny(gains)]);
-    return { text: () => text, json: { policyHash, log, ...(gains && { gains }), changed: !unchanged } };
+    const json = { policyHash, log, ...(gains && { gains }), changed: !unchanged };
+    return { text: () => text, json, isActive: true };
   }
   await say(fields([gainsFieldIfAny(gains)]));
   const ended = flags.detach ? undefined : await waitForRollout(context, client, started);
   const stage = ended ?? started;
+  const isActive = stage.state === 'completed';
+  if (isActive || flags.detach) await updateInstance(client, input, policyHash, !isActive);
   return {
     text: () => stageText(stage),
     json: { stage, ...(gains && { gains }), changed: true },
     verdict: () => ended && requireCompleted(ended),
-    ended,
+    isActive,
   };
+}
+
+/** The change has been made, so a failure only warns. */
+async function updateInstance(
+  client: ControlClient,
+  { context, flags }: ActivationInput,
+  policyHash: string,
+  isStaged = false,
+): Promise<void> {
+  if (!existsSync(resolve(context.cwd, flags.instance, 'lastmile.yaml'))) return;
+  try {
+    const { content, files } = await client.admin('GetPolicy', { policyHash });
+    const deployment = await deploymentFromReport(context, flags.instance, files);
+    if (!isStaged) return await updatePolicyFile({ client, context }, deployment, content);
+    const update = lastmile`policy show --out ${deployment.config.policy}`;
+    if (deployment.overlay) context.warn?.(`when the rollout completes, run ${update}`);
+  } catch (error) {
+    context.warn?.(`cannot check that the instance's policy file is current: ${messageOf(error)}`);
+  }
 }

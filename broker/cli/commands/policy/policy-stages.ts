@@ -1,4 +1,4 @@
-/** Defines `lastmile policy stage` and `policy abort`, and the staged rollout options of `policy activate`. */
+/** Defines `lastmile policy stage` and `policy abort`, and the staged rollout options of `policy apply` and `activate`. */
 
 import { setTimeout as sleep } from 'node:timers/promises';
 import { type Command, InvalidArgumentError } from 'commander';
@@ -102,7 +102,7 @@ export function requireCompleted({ state, finding }: PolicyStage__Output): void 
   throw new CliError(EXIT.failed, `the policy was not activated: ${state}, ${finding}`);
 }
 
-function isInProgress({ state }: PolicyStage__Output): boolean {
+export function isInProgress({ state }: PolicyStage__Output): boolean {
   return state === 'preparing' || state === 'holding';
 }
 

@@ -1,28 +1,22 @@
-/** Defines `lastmile policy history`, `show` and `propose`, which manage policy versions. */
+/** Defines `lastmile policy history` and `show`, which read policy versions. */
 
 import type { Command } from 'commander';
-import { authorText } from '../../../audit/entry/policy-author.ts';
-import type { ControlClient } from '../../../client/control-client.ts';
-import { commandName, lastmile, lastmileLine } from '../../../common/command-hint.ts';
+import { authorText, overrideText } from '../../../audit/entry/policy-author.ts';
+import { commandName, lastmile } from '../../../common/command-hint.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import { decodeForEditing } from '../../../common/text/decode.ts';
 import type { PolicyActivation__Output } from '../../../proto/gen/lastmile/v1/PolicyActivation.ts';
-import type { ProposePolicyResponse__Output } from '../../../proto/gen/lastmile/v1/ProposePolicyResponse.ts';
+import { recordBase } from '../../broker-files/file-base.ts';
 import { positiveInteger } from '../../input/arguments.ts';
-import { readFileBytes } from '../../input/files.ts';
 import { CONTROL } from '../../runner/connections.ts';
-import { commandsOf, type Input } from '../../runner/runner.ts';
-import { OUT, REASON } from '../../shared/common-options.ts';
-import type { ConnectionFlags } from '../../shared/connection.ts';
+import { commandsOf } from '../../runner/runner.ts';
+import { OUT } from '../../shared/common-options.ts';
 import type { CliContext } from '../../shared/context.ts';
 import type { Omission } from '../../shared/omissions.ts';
-import { fields, printable, printableFile } from '../../shared/output.ts';
+import { fields, printableFile } from '../../shared/output.ts';
 import { readStoredPolicy } from '../../shared/stored-policy.ts';
-import { addActivate } from './policy-activate.ts';
-import { addPolicyStages } from './policy-stages.ts';
+import { differencesText } from './proposal.ts';
 
-/** Stays below the RPC message size limit. To propose a larger policy, use the broker's own policy file. */
-const MAX_PROPOSAL_BYTES = 2 * 1024 * 1024;
 const MAX_ACTIVATIONS = 1000;
 
 /** UTF-8 keeps its byte-order mark and line endings, so that `content` in `--json` matches the hash. */
@@ -33,9 +27,6 @@ function textOf(content: Buffer): string {
 export function addPolicyVersions(policy: Command, context: CliContext): void {
   addHistory(policy, context);
   addShow(policy, context);
-  addPropose(policy, context);
-  addActivate(policy, context);
-  addPolicyStages(policy, context);
 }
 
 function addHistory(policy: Command, context: CliContext): void {
@@ -73,17 +64,18 @@ function olderActivations(listed: readonly PolicyActivation__Output[], limit: nu
 }
 
 function activationText(activation: PolicyActivation__Output): string {
+  const overridden = activation.isOverride ? activation.weakened : [];
   const text = fields([
     ['policy', activation.policyHash],
     ['since', activation.at],
-    [activation.isAnnounced ? 'announced by' : 'by', authorText(activation)],
+    [activation.isAnnounced ? 'announced by' : 'by', authorText(activation) + overrideText(overridden)],
+    ['reason', activation.reason],
     ['way', activation.way],
     ['rules', activation.rules],
     ['log entry', activation.leafIndex],
     ['kept', activation.isKept ? '' : 'no: its text is no longer stored'],
   ]);
-  const lines = activation.differences.map((line) => `  ${printable(line)}\n`).join('');
-  return `${text}${lines}\n`;
+  return `${text}${differencesText(activation.differences)}\n`;
 }
 
 function addShow(policy: Command, context: CliContext): void {
@@ -110,77 +102,9 @@ function addShow(policy: Command, context: CliContext): void {
     },
     data: ({ content }, { flags }) => (flags.out === undefined ? printableFile(textOf(content)) : content),
     json: ({ policyHash, inForce, content }) => ({ policyHash, inForce, content: textOf(content) }),
+    async verdict({ content }, { flags: { out, hash } }) {
+      // Whoever asks for an earlier policy means to undo the changes since then, so that file has no base.
+      if (out !== undefined) await recordBase(context, out, hash === undefined ? content : undefined);
+    },
   });
-}
-
-function addPropose(policy: Command, context: CliContext): void {
-  commandsOf(policy, context)('propose', {
-    description:
-      'Propose a new policy, to be activated later by its hash. If the active policy has `governance`, this requests approval. In a cluster it also distributes the policy to all brokers, with or without `governance`. For operators.',
-    arguments: {
-      '[file]':
-        "policy file of at most 2 MiB (default: the broker's policy file, or that of a Kubernetes overlay)",
-    },
-    options: {
-      ...REASON,
-      '--at-once': 'in a cluster, request approval to activate without a staged rollout',
-    },
-    examples: ['lastmile policy propose policy.yaml --reason "CHG-7: settlements need two people"'],
-    connection: CONTROL,
-    async prepare({ args: { file } }) {
-      if (file === undefined) return undefined;
-      const content = await readFileBytes(context, file, MAX_PROPOSAL_BYTES);
-      if (content.length === 0) throw new CliError(EXIT.usage, `\`${file}\` is empty`);
-      return content;
-    },
-    async run(client, input) {
-      const { reason, atOnce } = input.flags;
-      const content = input.prepared ?? (await defaultContent(client, input));
-      return client.admin('ProposePolicy', { content, reason, ...(atOnce && { atOnce }) });
-    },
-    text: (proposed, { flags }) => proposalText(proposed, flags.atOnce),
-    json: ({ policyHash, approval, approved, differences, possibleGain, log }) => ({
-      policyHash,
-      approval,
-      approved,
-      differences,
-      ...(possibleGain && { possibleGain }),
-      log,
-      changed: true,
-    }),
-  });
-}
-
-/** Empty content selects the broker's own file, which lags behind an overlay's. */
-async function defaultContent(
-  client: ControlClient,
-  input: Input<unknown, ConnectionFlags>,
-): Promise<Buffer> {
-  const { overlayPolicy } = await import('./overlay-policy.ts');
-  return (await overlayPolicy(client, input))?.content ?? Buffer.alloc(0);
-}
-
-export function proposalText(proposed: Proposal, atOnce = false): string {
-  const { policyHash, approval, approved, differences, possibleGain, log } = proposed;
-  const next = activationCommand(proposed, atOnce);
-  const text = fields([
-    ['policy', policyHash],
-    ['approval', approval],
-    ['may grant', possibleGain],
-    ['next', `${approved ? '' : 'when it is approved: '}${next}`],
-    ['log entry', log?.leafIndex],
-  ]);
-  const lines = differences.map((line) => `  ${printable(line)}\n`).join('');
-  return `${text}${lines}`;
-}
-
-/** `minRequests` is set if the proposal is for a staged rollout that needs no traffic. */
-export type Proposal = ProposePolicyResponse__Output & { readonly minRequests?: 0 };
-
-function activationCommand({ policyHash, possibleGain, minRequests }: Proposal, atOnce: boolean): string {
-  if (!possibleGain) return lastmileLine`policy activate --hash ${policyHash} --reason '…'`;
-  if (atOnce) return lastmileLine`policy activate --hash ${policyHash} --at-once --reason '…'`;
-  if (minRequests === 0)
-    return lastmileLine`policy activate --hash ${policyHash} --stage 1,all --hold 10m --min-requests 0 --reason '…'`;
-  return lastmileLine`policy activate --hash ${policyHash} --stage 1,all --hold 10m --reason '…'`;
 }

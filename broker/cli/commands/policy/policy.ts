@@ -7,11 +7,15 @@ import type { CliContext } from '../../shared/context.ts';
 import { fields } from '../../shared/output.ts';
 import { gainsFieldIfAny } from '../../shared/policy-gains.ts';
 import { addBlastRadius } from './blast-radius.ts';
+import { checkReloaded } from './overlay-policy.ts';
+import { addActivate } from './policy-activate.ts';
+import { addApply, addPropose } from './policy-apply.ts';
 import { addCheck } from './policy-check.ts';
 import { addPolicyComparisons } from './policy-compare.ts';
 import { addExplain } from './policy-explain.ts';
 import { addPolicyLimits } from './policy-limits.ts';
 import { addPolicyReplays } from './policy-replay.ts';
+import { addPolicyStages } from './policy-stages.ts';
 import { addPolicyTrust } from './policy-trust.ts';
 import { addPolicyVersions } from './policy-versions.ts';
 
@@ -25,6 +29,10 @@ export function addPolicy(program: Command, context: CliContext): void {
   addPolicyLimits(policy, context);
   addPolicyTrust(policy, context);
   addPolicyVersions(policy, context);
+  addApply(policy, context);
+  addPropose(policy, context);
+  addActivate(policy, context);
+  addPolicyStages(policy, context);
   addReload(policy, context);
 }
 
@@ -36,7 +44,6 @@ function addReload(policy: Command, context: CliContext): void {
     connection: CONTROL,
     async run(client, input) {
       const { policyHash, warning, gains, unchanged, log } = await client.admin('ReloadPolicy', {});
-      const { checkReloaded } = await import('./overlay-policy.ts');
       await checkReloaded(client, input, policyHash);
       return {
         policyHash,

@@ -168,15 +168,6 @@ it.each([[[APP, `${APP}-2`]], [['spiffe://example.org/workload/*']]])(
   },
 );
 
-it('removal fails if the broker loaded another policy', async () => {
-  activate(RULE);
-  cli.answers('ReloadPolicy', { policyHash: 'sha256:other' });
-  expect(await run('workload remove app')).toMatchObject({
-    code: 1,
-    err: expect.stringContaining('loaded a different policy'),
-  });
-});
-
 it('does not add an issuer whose other workloads an existing rule would admit', async () => {
   activate({ ...RULE, id: 'all-ci', workloads: ['spiffe://example.org/github/**'] });
   expect((await plan(`--github acme/app ${IDS}`)).err).toContain('the rule all-ci would grant access too');
@@ -232,9 +223,7 @@ it('does not overwrite a policy that is edited while the command runs', async ()
     writeFileSync(POLICY, '# an edit\n', { flag: 'a' });
     return { keys: [{ key: 'a/b', state: 'active', purpose: 'sign', algorithms: ['ES256'] }] };
   });
-  expect((await run('workload add app --key a/b --allow sign')).err).toContain(
-    'changed while this command ran',
-  );
+  expect((await run('workload add app --key a/b --allow sign')).err).toContain('edits that are not active');
 });
 
 it('reports a change for a new key, rule or profile, and none otherwise', async () => {

@@ -14,12 +14,10 @@ import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import { requireDelivered, stepsText } from '../../broker-files/remaining-steps.ts';
 import type { Answer } from '../../runner/answer.ts';
 import type { Input } from '../../runner/runner.ts';
-import type { CliContext } from '../../shared/context.ts';
 import { fields } from '../../shared/output.ts';
 import { gainsField } from '../../shared/policy-gains.ts';
 import { createKeyIfAbsent } from '../keys/create-if-absent.ts';
-import { recordInOverlay } from '../policy/overlay-policy.ts';
-import { type Proposal, proposalText } from '../policy/policy-versions.ts';
+import { proposalText } from '../policy/proposal.ts';
 import { fileStep, findProfile, planWorkloadFiles, profileIdentity } from './client-files.ts';
 import { allowingRules, allowingText, refuseCoveredRequest } from './covering-rules.ts';
 import { type AddFlags, DRY_RUN_TEXT } from './flags.ts';
@@ -53,7 +51,6 @@ export async function addWorkload(
   const purpose = checkedPurpose(flags);
   const instance = await openInstance(context, flags.instance, client);
   const { config, mustPropose } = instance;
-  requireActivatable(instance, flags);
   const jwt = await planJwtIdentity(context, instance, name, flags);
   // With `claim-key`, --key names a pool, which `keys pool fill` fills.
   const isPool = flags.allow.includes('claim-key');
@@ -153,7 +150,7 @@ export async function addWorkload(
     'the rule cannot be proposed until the broker has its issuer',
   );
   const reason = `allow the workload ${name} to use ${key}`;
-  const proposal = await activateIfAsked(context, instance, flags, await change.apply(reason), reason);
+  const proposal = await change.apply(reason, { atOnce: flags.atOnce });
   const steps = new Set([...instance.steps, ...(files.steps ?? [])]);
   const done = `Done. To check it, run this as the workload: ${lastmileLine`keys mine --as ${name} --instance ${flags.instance}`}\n`;
   const parts = [proposal ? proposalText(proposal) : '', stepsText(steps)];
@@ -173,26 +170,6 @@ function warningsAbout({ rules, warnings }: PolicyChange['loaded'], ids: readonl
   return warnings.filter(({ path, message }) =>
     own.some(({ id, index }) => path.startsWith(`rules[${index}]`) || message.includes(id)),
   );
-}
-
-function requireActivatable({ isCluster, platform }: Instance, { atOnce }: AddFlags): void {
-  if (!atOnce || !isCluster || platform.governance === undefined) return;
-  throw new CliError(EXIT.usage, 'the policy has `governance`, so the rule needs approval: omit --at-once');
-}
-
-/** Returns the proposal if it still has to be activated. */
-async function activateIfAsked(
-  context: CliContext,
-  { client, config, isCluster, overlay }: Instance,
-  { atOnce }: AddFlags,
-  proposal: Proposal | undefined,
-  reason: string,
-): Promise<Proposal | undefined> {
-  if (proposal === undefined || !atOnce || !isCluster) return proposal;
-  const { policyHash } = proposal;
-  await client.admin('ActivatePolicy', { policyHash, reason, atOnce });
-  if (overlay) await recordInOverlay(context, client, config.policy, policyHash);
-  return undefined;
 }
 
 function checkedPurpose({ key, allow, algorithm }: AddFlags): KeyPurpose {

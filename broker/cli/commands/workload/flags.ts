@@ -100,7 +100,7 @@ export const ADD_OPTIONS = {
   },
   '--issuer <url>': 'the `iss` claim of the Kubernetes cluster or self-hosted CI service',
   '--jwks-file <file>': "a new issuer's JWK Set, if the broker should not fetch it",
-  '--at-once': 'in a cluster without `governance`, also activate the rule, without a staged rollout',
+  '--at-once': 'in a cluster, also activate the change, without a staged rollout',
   ...CA_OPTIONS,
   ...DRY_RUN,
 } as const;

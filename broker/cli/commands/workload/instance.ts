@@ -1,10 +1,10 @@
-/** Reads the instance that the `workload` and `client` commands change, and plans, applies or proposes their policy. */
+/** Reads the instance that the `workload` and `client` commands change, and plans changes of its policy and settings. */
 
-import { existsSync } from 'node:fs';
 import { rm } from 'node:fs/promises';
 import { basename, dirname, join } from 'node:path';
 import { diffPolicyTexts, type PolicyDiff } from '../../../../policy/diff/diff.ts';
 import { gainsOf, NO_GAINS, type PolicyGains, UNKNOWN_GAINS } from '../../../../policy/diff/gains.ts';
+import { weakenedQuorums } from '../../../../policy/diff/weakened-quorums.ts';
 import { type ActivePolicy, readActivePolicy, readPolicyChange } from '../../../../policy/load/change.ts';
 import type { LoadedPolicy } from '../../../../policy/load/load.ts';
 import type { PolicyDocument, PolicyText } from '../../../../policy/load/policy-text.ts';
@@ -17,14 +17,13 @@ import {
 } from '../../../../policy/tenants/parts.ts';
 import type { ControlClient } from '../../../client/control-client.ts';
 import type { LastmileError } from '../../../client/transport/errors.ts';
-import { lastmile, lastmileLine } from '../../../common/command-hint.ts';
+import { lastmile } from '../../../common/command-hint.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import { shareExistingFiles, shareWithBroker } from '../../../common/fs/broker-files.ts';
 import { replaceFile } from '../../../common/fs/replace-file.ts';
 import { decodeForEditing } from '../../../common/text/decode.ts';
-import type { ProposePolicyResponse__Output } from '../../../proto/gen/lastmile/v1/ProposePolicyResponse.ts';
 import type { LastmileConfig } from '../../../server/config/config.ts';
-import { policyHash, readPolicyFile } from '../../../server/policy/history.ts';
+import { readPolicyFile } from '../../../server/policy/history.ts';
 import type { BrokerInput } from '../../broker-files/broker-inputs.ts';
 import {
   type Deployment,
@@ -34,12 +33,12 @@ import {
   platformDocument,
 } from '../../broker-files/deployment.ts';
 import { addToConfigMap, applyCommand, restartCommand } from '../../broker-files/overlay.ts';
-import { asAuthor } from '../../broker-files/policy-edit.ts';
+import { asAuthor, replaceUnchanged } from '../../broker-files/policy-edit.ts';
 import { blockedBy } from '../../broker-files/remaining-steps.ts';
-import { requireValid } from '../../input/policy-file.ts';
+import { requireValidEdit } from '../../input/policy-file.ts';
 import type { CliContext } from '../../shared/context.ts';
-import { writeFiles } from '../../shared/write-files.ts';
-import { proposeInCluster } from './proposal.ts';
+import type { Proposal } from '../policy/proposal.ts';
+import { deliver, type Rollout } from './delivery.ts';
 import { settledKeys } from './raw-signing.ts';
 
 /** The terms of a rule that identify the caller. */
@@ -66,12 +65,12 @@ export interface Instance extends Deployment {
   readonly activePolicy: Buffer;
   /** Differs from `config.administrators` while lastmile.yaml has edits that are not active. */
   readonly activeAdministrators: readonly string[];
-  /** The policy to edit: the active one, or a draft of it that still has to reach the broker. */
+  /** The policy to edit: the active one, or an overlay's draft of it that is not deployed yet. */
   readonly policy: Buffer;
-  /** The file to which an edited policy is written. */
-  readonly policyFile: string;
   /** Collects what the user must do before the broker sees the changes. The command must print these. */
   readonly steps: Set<string>;
+  /** Collects the approval requests that stop a change which is otherwise immediate. `requireDelivered` reports them. */
+  readonly awaited: Set<string>;
   /** The platform's part of `policy`, as written. */
   readonly platform: PolicyDocument;
   readonly rules: readonly Rule[];
@@ -93,7 +92,8 @@ export interface PolicyChange {
   readonly diff: PolicyDiff | undefined;
   /** The command must print these. */
   readonly gains: PolicyGains;
-  apply(reason: string): Promise<ProposePolicyResponse__Output | undefined>;
+  /** Returns the proposal if the change still needs votes, or its rollout in a cluster. */
+  apply(reason: string, rollout?: Rollout): Promise<Proposal | undefined>;
 }
 
 /** Names contain no dot, so no workload's prefix starts with another's. */
@@ -104,18 +104,16 @@ export async function openInstance(
   directory: string,
   client: ControlClient,
 ): Promise<Instance> {
-  const { content: activePolicy, files, recoveryHold } = await client.admin('GetPolicy', {});
+  const { content: activePolicy, files } = await client.admin('GetPolicy', {});
   const deployment = await deploymentFromReport(context, directory, files);
   const isProposed = mustPropose(deployment, platformDocument(activePolicy));
-  const policyFile = deployment.remote ? draftFile(deployment, activePolicy) : deployment.config.policy;
-  if (recoveryHold && !isProposed && !deployment.remote) {
-    await refuseSupersededFile(client, policyFile, activePolicy);
-  }
-  const policy = isProposed ? activePolicy : await policyToEdit(client, deployment, policyFile, activePolicy);
-  if (!policy.equals(activePolicy)) {
-    context.warn?.(
-      `${policyFile} has changes that the broker has not loaded yet: they stay, and count as gains`,
-    );
+  const file = deployment.config.policy;
+  // Several commands may edit an overlay before it is deployed, and each must keep the others' edits.
+  const mayHaveDraft = deployment.overlay !== undefined && !isProposed;
+  const draft = mayHaveDraft ? await undeployedPolicy(client, file, activePolicy) : undefined;
+  const policy = draft ?? activePolicy;
+  if (draft) {
+    context.warn?.(`${file} has changes that the broker has not loaded yet: they stay, and count as gains`);
   }
   const platform = platformDocument(policy);
   const rules = (platform.rules ?? []) as Rule[];
@@ -126,66 +124,26 @@ export async function openInstance(
     activePolicy,
     activeAdministrators: files?.administrators ?? deployment.config.administrators,
     policy,
-    policyFile,
     steps: new Set(),
+    awaited: new Set(),
     platform,
     rules,
     mustPropose: isProposed,
   };
 }
 
-/** After a recovery, neither a reload nor a deployment applies such a file, so the usual advice would not work. */
-async function refuseSupersededFile(client: ControlClient, file: string, active: Buffer): Promise<void> {
-  const content = await readPolicyFile(file);
-  if (content.equals(active)) return;
-  if (!(await isStoredPolicy(client, content))) return;
-  throw new CliError(EXIT.failed, `${file} has a superseded policy, so nothing was changed`, {
-    advice: `to keep the active policy, run ${lastmile`policy show --out ${file}`}; to return to the file's, run ${lastmile`policy activate --hash ${policyHash(content)} --reason '…'`}`,
-  });
-}
-
-/** The name has the active policy's hash, so that a draft is never continued after another change. */
-function draftFile({ config }: Deployment, active: Buffer): string {
-  return join(config.directory, `policy.after-${policyHash(active).slice('sha256:'.length, 19)}.yaml`);
-}
-
-/** Several commands may edit a policy before it reaches the broker, and each must keep the others' edits. */
-async function policyToEdit(
+/**
+ * Returns the policy file's content if it has edits that the broker has never had. A file that only lags behind is no
+ * draft: editing it would undo the later changes.
+ */
+async function undeployedPolicy(
   client: ControlClient,
-  deployment: Deployment,
   file: string,
   active: Buffer,
-): Promise<Buffer> {
-  if (deployment.overlay === undefined && deployment.remote === undefined) return active;
-  if (deployment.remote && !existsSync(file)) return active;
-  const draft = await readPolicyFile(file);
-  if (draft.equals(active)) return active;
-  if (!(await isStoredPolicy(client, draft))) return draft;
-  const deploy = deployment.overlay
-    ? `run \`${applyCommand(deployment.overlay)}\`, and wait until the broker has loaded it`
-    : `copy it to ${deployment.config.policy} on the broker's host`;
-  throw new CliError(
-    EXIT.failed,
-    `${file} has an earlier policy than the active one, so nothing was changed`,
-    {
-      advice: `to return to that policy, ${deploy}; to keep the active one, run ${lastmile`policy show --out ${file}`}`,
-    },
-  );
-}
-
-async function writeDraft(instance: Instance, content: Buffer): Promise<undefined> {
-  const { config, overlay, policy, activePolicy, policyFile, steps } = instance;
-  if (!content.equals(policy)) {
-    await asAuthor(instance, { before: policy, after: content }, async () => {
-      if (overlay || existsSync(policyFile)) await replaceUnchanged(policyFile, policy, content);
-      else await writeFiles([[policyFile, decodeForEditing(content, policyFile)]]);
-    });
-  }
-  if (content.equals(activePolicy)) return;
-  if (overlay) return void steps.add(applyCommand(overlay));
-  steps.add(`check that ${lastmile`status`} still shows the policy ${policyHash(activePolicy)}`);
-  steps.add(`copy ${policyFile} to ${config.policy} on the broker's host`);
-  steps.add(lastmileLine`policy reload`);
+): Promise<Buffer | undefined> {
+  const content = await readPolicyFile(file);
+  if (content.equals(active)) return undefined;
+  return (await isStoredPolicy(client, content)) ? undefined : content;
 }
 
 /**
@@ -210,14 +168,21 @@ export async function planPolicy(
     edit,
     review,
   );
+  await refuseEditedFile(instance);
+  const edited = {
+    content,
+    weakened: () => weakenedQuorums(before, text, Date.now()).map(({ rule }) => rule),
+  };
+  const apply: PolicyChange['apply'] = async (reason, rollout) => {
+    await refuseEditedFile(instance);
+    return await deliver(instance, edited, reason, rollout);
+  };
   if (content.equals(policy)) {
-    const apply = await planActivation(instance, policy);
     return { content: policy, loaded: text.loaded, diff: undefined, gains: NO_GAINS, apply };
   }
   const compared = diffPolicyTexts(before, text, undefined, Date.now());
   const diff = compared.ok ? compared.diff : undefined;
   const gains = diff ? gainsOf(diff, await settledKeys(client, diff)) : UNKNOWN_GAINS;
-  const apply = await planActivation(instance, content);
   return { content, loaded: text.loaded, diff, gains, apply };
 }
 
@@ -242,40 +207,18 @@ function draftPolicy(
   const { issues } = text.loaded;
   // A refused policy has no rules, unless it is read like an active one.
   review?.((issues.length > 0 ? readActivePolicy(content, options) : text).loaded, issues);
-  requireValid(text.loaded);
+  requireValidEdit(text.loaded);
   return { content, text };
 }
 
-async function planActivation(instance: Instance, content: Buffer): Promise<PolicyChange['apply']> {
-  const { client, config, activePolicy: policy, platform } = instance;
-  if (instance.mustPropose) {
-    return async (reason) => {
-      if (content === policy) return undefined;
-      if (!instance.isCluster) return client.admin('ProposePolicy', { content, reason });
-      return proposeInCluster(client, { content, reason }, platform.governance !== undefined);
-    };
-  }
-  if (instance.overlay || instance.remote) return () => writeDraft(instance, content);
-  const { policy: file } = config;
-  const current = await readPolicyFile(file);
-  // An interrupted run may have written the file already.
-  if (!current.equals(policy) && !current.equals(content))
-    throw new CliError(EXIT.failed, `${file} has edits that are not active, so nothing was changed`, {
-      advice: `apply them with ${lastmile`policy reload`}, or discard them with ${lastmile`policy show --out ${file}`}`,
-    });
-  return async (): Promise<undefined> => {
-    if (content === policy) return;
-    const reloaded = await asAuthor(instance, { before: current, after: content }, async () => {
-      await replaceUnchanged(file, current, content);
-      return client.admin('ReloadPolicy', {}).catch(restoring(file, content, policy));
-    });
-    // Any change of the platform's part ends the tenants' lasting overlaps.
-    if (reloaded.warning) instance.context.warn?.(reloaded.warning);
-    if (reloaded.policyHash !== policyHash(content))
-      throw new CliError(EXIT.failed, `${file} was updated, but the broker loaded a different policy`, {
-        advice: 'if the broker reads a copy, such as a ConfigMap, deploy the file; then repeat this command',
-      });
-  };
+/** A single broker rewrites its policy file at an activation. @throws CliError if that would lose an edit */
+async function refuseEditedFile({ client, config, activePolicy, ...instance }: Instance): Promise<void> {
+  if (instance.mustPropose || instance.overlay || instance.remote) return;
+  const file = config.policy;
+  if ((await undeployedPolicy(client, file, activePolicy)) === undefined) return;
+  throw new CliError(EXIT.failed, `${file} has edits that are not active, so nothing was changed`, {
+    advice: `apply them with ${lastmile`policy apply ${file} --reason '…'`}, or discard them with ${lastmile`policy show --out ${file}`}`,
+  });
 }
 
 /** Says how to activate a manual change to who can authenticate. Only `governance` rules out a reload. */
@@ -294,7 +237,7 @@ export function isConfigManual(instance: Instance): boolean {
 
 /** Introduces a change to the policy in a plan. */
 export function policyStep(instance: Instance): string {
-  return instance.mustPropose ? 'propose' : `write to ${instance.policyFile}`;
+  return instance.mustPropose ? 'propose' : 'apply';
 }
 
 /** Introduces changes to lastmile.yaml in a plan. */
@@ -353,9 +296,14 @@ async function changeOverlay(
 
 /** The broker rejects a proposal that names an issuer that it does not have. @throws CliError */
 export async function requireProposable(instance: Instance, content: Buffer, problem: string): Promise<void> {
-  if (!instance.mustPropose || instance.steps.size === 0) return;
+  if (!isConfigFirst(instance)) return;
   if ((await instance.client.admin('CheckPolicy', { content })).issues.length === 0) return;
   throw configNotActive(instance, problem);
+}
+
+/** True if the pending steps must precede the policy. Only a single broker's overlay can deploy both together. */
+export function isConfigFirst({ mustPropose, remote, steps }: Instance): boolean {
+  return (mustPropose || remote !== undefined) && steps.size > 0;
 }
 
 export function configNotActive({ overlay, steps }: Instance, problem: string): CliError {
@@ -388,9 +336,4 @@ function restoring(file: string, content: Buffer, active: Buffer): (error: Lastm
     if (error.performed === 'no') await replaceUnchanged(file, content, active);
     throw error;
   };
-}
-
-async function replaceUnchanged(file: string, expected: Buffer, content: Buffer): Promise<void> {
-  if (!(await replaceFile(file, content, { expected })))
-    throw new CliError(EXIT.failed, `${file} changed while this command ran: repeat the command`);
 }

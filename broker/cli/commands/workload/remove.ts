@@ -13,7 +13,7 @@ import type { Input } from '../../runner/runner.ts';
 import { fields } from '../../shared/output.ts';
 import { gainsField } from '../../shared/policy-gains.ts';
 import { isSelfRenewing } from '../ca/authority/self-renewing.ts';
-import { type Proposal, proposalText } from '../policy/policy-versions.ts';
+import { type Proposal, proposalText } from '../policy/proposal.ts';
 import { profileIdentity } from './client-files.ts';
 import type { RemoveFlags } from './flags.ts';
 import { type Instance, openInstance, planPolicy, rulePrefix } from './instance.ts';

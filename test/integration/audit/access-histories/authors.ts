@@ -2,7 +2,7 @@
 
 import { isDeepStrictEqual } from 'node:util';
 import type { Step } from './generate.ts';
-import { LOGINS, laptopOf } from './record.ts';
+import { APP_KEY, LOGINS, laptopOf } from './record.ts';
 
 /** @param kind that of the change's audit entry */
 export function authorshipOf(step: Step, kind: string) {
@@ -13,8 +13,16 @@ export function authorshipOf(step: Step, kind: string) {
   if (step.votes.length > 0)
     return { ...commanded, proposedBy: by, approvedBy: step.votes.map(({ approver }) => approver).sort() };
   if (step.do === 'return') return { ...commanded, ...unapproved };
+  if (step.do !== 'edit' && kind === 'policy') return { author: by, reason: reasonOf(step), ...unapproved };
   if (step.do !== 'edit') return { author: `announced by ${by}`, reason: '', ...unapproved };
   return { author: 'unknown', reason: '', ...unapproved };
+}
+
+function reasonOf(step: Step): string {
+  if (step.do === 'client add') return `add ${LOGINS[step.human]} to the role ${step.role}`;
+  if (step.do === 'client remove') return `remove ${step.name}: generated`;
+  if (step.do === 'workload add') return `allow the workload ${step.name} to use ${APP_KEY}`;
+  return `remove the workload ${step.name}`;
 }
 
 /** Returns the names that the policy links to the step's author, before or after it. */

@@ -59,12 +59,12 @@ function ownIdentity({ instance, person }: Removal): Obstacle | undefined {
 
 function missingMethods(removal: Removal): Obstacle | undefined {
   const { instance, compiled, administration, changesPolicy } = removal;
-  const { client, mustPropose, overlay, remote } = instance;
+  const { client, mustPropose, overlay } = instance;
   const needed = ['Admin.Freeze'];
   if (administration.isEdited) needed.push('Admin.DiffConfiguration');
   if (administration.isEdited && !overlay) needed.push('Admin.ReloadConfiguration');
-  if (changesPolicy && mustPropose) needed.push('Admin.ProposePolicy');
-  if (changesPolicy && !mustPropose && !overlay && !remote) needed.push('Admin.ReloadPolicy');
+  if (changesPolicy) needed.push('Admin.ProposePolicy');
+  if (changesPolicy && !mustPropose) needed.push('Admin.ActivatePolicy');
   const { spiffeId } = client;
   const missing = needed.filter((method) => compiled.decideMethod({ spiffeId, method }).effect === 'deny');
   if (missing.length === 0) return undefined;

@@ -4,7 +4,7 @@ import { quorumsOf } from '../../../../../policy/decide/rule-quorum.ts';
 import type { Freeze } from '../../../../../policy/review/frozen.ts';
 import { YamlEditError } from '../../../../../policy/source/edit.ts';
 import { CliError } from '../../../../common/errors/cli-error.ts';
-import { requireValid } from '../../../input/policy-file.ts';
+import { requireValidEdit } from '../../../input/policy-file.ts';
 import type { Instance, PolicyChange } from '../../workload/instance.ts';
 import { administrationOf, planAdministrators } from './administrators.ts';
 import { loadWith, readCurrentAccess } from './current-access.ts';
@@ -72,7 +72,7 @@ async function planEdits(removal: Removal, memberships: readonly Membership[]): 
     // Without this administrator, every other requester may need their own vote. The broker refuses such a reload.
     if (administration.listed.length > 0) {
       const policies = new Set([instance.activePolicy, policyChange?.content ?? instance.activePolicy]);
-      for (const policy of policies) requireValid(loadWith(instance, policy, administration.remaining));
+      for (const policy of policies) requireValidEdit(loadWith(instance, policy, administration.remaining));
     }
     return { policyChange, editConfig: await planAdministrators(instance, administration), obstacles: [] };
   } catch (error) {

@@ -6,6 +6,7 @@ import { afterAll, beforeEach, describe, expect, it } from 'vitest';
 import { withTenantFile } from '../../../../../policy/tenants/parts.ts';
 import { CommandLine } from '../../../../../test/fakes/commands/command-line.ts';
 import { SMALLEST_CONFIG } from '../../../../../test/fakes/instance/smallest-config.ts';
+import { refusal } from '../../../../../test/fakes/network/fake-broker.ts';
 import { guardingOnly } from '../../../../../test/fakes/policy/lifecycle-methods.ts';
 import { fileStamp } from '../../../../common/fs/file-stamp.ts';
 import { parseConfig } from '../../../../server/config/config.ts';
@@ -25,6 +26,8 @@ const ERIN = id('human/erin');
 let freezes = [];
 let administrators = [];
 let active: Buffer;
+let proposed: Buffer;
+let replaced: string;
 const frozen = () => freezes.map(({ subject }) => subject);
 
 function approver(name: string, more = {}) {
@@ -61,7 +64,9 @@ function configure(ids: string[], pin = '{ file: pin }') {
 const listedIn = (content: Buffer) => parseConfig(content, { file: at('lastmile.yaml') }).administrators;
 const refuse = () => Promise.reject({ code: 3, details: 'refused by the test' });
 const ANSWERS = {
-  GetPolicy: async () => {
+  GetPolicy: async (request = {}) => {
+    if (request.policyHash && request.policyHash !== policyHash(active) && request.policyHash !== replaced)
+      throw refusal('REQUEST_INVALID', 'no');
     const configStamp = await fileStamp(at('lastmile.yaml'));
     return { content: active, files: { configStamp, administrators, trustDomains: ['example.org'] } };
   },
@@ -70,9 +75,10 @@ const ANSWERS = {
     freezes = [...freezes.filter((one) => one.subject !== subject), { kind, subject, reason }];
     return {};
   },
-  ReloadPolicy: () => {
-    active = readFileSync(at('policy.yaml'));
-    return { policyHash: policyHash(active) };
+  ActivatePolicy: () => {
+    replaced = policyHash(active);
+    active = proposed;
+    return {};
   },
   DiffConfiguration: ({ content }) => ({
     changes: `${listedIn(content)}` === `${administrators}` ? [] : [{}],
@@ -81,7 +87,11 @@ const ANSWERS = {
     administrators = listedIn(readFileSync(at('lastmile.yaml')));
     return {};
   },
-  ProposePolicy: () => ({ policyHash: 'sha256:proposed' }),
+  ProposePolicy: ({ content }) => {
+    proposed = content;
+    return { policyHash: policyHash(content), approved: true };
+  },
+  CheckPolicy: () => ({}),
   ListKeyVersions: () => ({}),
   ListPolicies: () => ({}),
 };
@@ -264,7 +274,7 @@ it("keeps another person's edit of the policy file, and prints the freeze", asyn
 it.each([
   ['Freeze', true],
   ['ReloadConfiguration', true],
-  ['ReloadPolicy', false],
+  ['ActivatePolicy', false],
 ])('resumes after %s has failed', async (method, isStillAdministrator) => {
   configure([OPERATOR, ERIN]);
   cli.broker.answers.set(method, refuse);

@@ -13,7 +13,7 @@ import type { Answer } from '../../../runner/answer.ts';
 import type { Input } from '../../../runner/runner.ts';
 import { type Frozen, followUp } from '../../freeze/freeze-follow-up.ts';
 import { matchText } from '../../freeze/freeze-match.ts';
-import type { Proposal } from '../../policy/policy-versions.ts';
+import type { Proposal } from '../../policy/proposal.ts';
 import { openInstance } from '../../workload/instance.ts';
 import type { RemoveFlags } from './flags.ts';
 import { planRemoval, type RemovalPlan } from './plan.ts';
@@ -173,7 +173,8 @@ function outcomeOf(
 function placesOf({ instance, administration, memberships }: RemovalPlan, progress: Progress): Place[] {
   const isDirect = instance.overlay === undefined && instance.remote === undefined;
   const isConfigDone = isDirect && progress.isConfigEdited === true;
-  const isPolicyDone = isDirect && progress.isPolicyEdited === true && !instance.mustPropose;
+  const isDraft = !instance.policy.equals(instance.activePolicy);
+  const isPolicyDone = progress.isPolicyEdited === true && progress.proposal === undefined && !isDraft;
   return [
     ...administration.listed.map(
       (id): Place => ({ kind: 'administrators', id, isDeleted: false, isDone: isConfigDone }),

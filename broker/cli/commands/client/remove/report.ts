@@ -6,7 +6,7 @@ import { lastmileLine } from '../../../../common/command-hint.ts';
 import { stepsText } from '../../../broker-files/remaining-steps.ts';
 import { fields, printable } from '../../../shared/output.ts';
 import { gainsFieldIfAny } from '../../../shared/policy-gains.ts';
-import { type Proposal, proposalText } from '../../policy/policy-versions.ts';
+import { type Proposal, proposalText } from '../../policy/proposal.ts';
 import type { Leftover } from './leftovers.ts';
 import type { Membership } from './memberships.ts';
 import { type Obstacle, shortList } from './obstacles.ts';

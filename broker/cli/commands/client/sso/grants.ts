@@ -8,7 +8,7 @@ import { AUDITOR_METHODS } from '../../../../../policy/schema/standard-roles.ts'
 import { POLICY_CHOOSING_METHOD, roleMethodMatches } from '../../../../../policy/schema/vocabulary.ts';
 import { setYamlValue } from '../../../../../policy/source/edit.ts';
 import { CliError, EXIT } from '../../../../common/errors/cli-error.ts';
-import { requireValid } from '../../../input/policy-file.ts';
+import { requireValidEdit } from '../../../input/policy-file.ts';
 import { member } from '../../../shared/suggested-rule.ts';
 import { type Instance, planPolicy } from '../../workload/instance.ts';
 import { type GroupRole, PEOPLE_KEY, PERSON_PROFILE, type SsoFlags } from './flags.ts';
@@ -190,5 +190,5 @@ function checkPeopleLimits({ config, activePolicy }: Instance, content: Buffer, 
     file: config.policy,
     peoplePrefix: config.peopleCa?.prefix,
   });
-  requireValid(readPolicyChange(content, active, { file: config.policy, peoplePrefix: prefix }).loaded);
+  requireValidEdit(readPolicyChange(content, active, { file: config.policy, peoplePrefix: prefix }).loaded);
 }

@@ -9,7 +9,6 @@ import { SMALLEST_CONFIG } from '../../../../../test/fakes/instance/smallest-con
 import { flawedRule } from '../../../../../test/fakes/policy/findings.ts';
 import { profileOf } from '../../../../../test/fakes/policy/tenant-policy.ts';
 import { createTrustAnchor } from '../../../../server/ca/trust-anchor.ts';
-import { policyHash } from '../../../../server/policy/history.ts';
 
 const cli = await CommandLine.start();
 afterAll(() => cli.stop());
@@ -100,7 +99,6 @@ it.each([
   writeFileSync(at('secret'), content);
   hasKey({ publicKeyPem: publicKey(), replicas: [] });
   cli.answers('ReloadConfiguration', {});
-  cli.answers('ReloadPolicy', {});
   await run('--client-secret-file', at('secret'));
   expect(JSON.parse(readFileSync(at('client/sso-auditor.json'), 'utf8')).login.clientSecret).toBe('s3cret');
 });
@@ -169,7 +167,6 @@ it("does not replace another identity's profile", async () => {
 it('reports a change for a missing CA file, profile, issuer or role, and none otherwise', async () => {
   hasKey({ publicKeyPem: publicKey() });
   cli.answers('ReloadConfiguration', {});
-  cli.broker.answers.set('ReloadPolicy', () => ({ policyHash: policyHash(readFileSync(at('policy.yaml'))) }));
   expect(JSON.parse((await run()).out).changed).toBe(true);
   cli.answersPolicy(readFileSync(at('policy.yaml')));
   expect((await plan()).changed).toBe(false);
@@ -192,7 +189,6 @@ it("certifies each token's own key pair", async () => {
   const keys = [publicKey(), publicKey()];
   hasKey({ replicas: keys.map((publicKeyPem) => ({ publicKeyPem })) });
   cli.answers('ReloadConfiguration', {});
-  cli.answers('ReloadPolicy', {});
   await run();
   const certificates = readFileSync(at('people-ca.pem'), 'utf8').split(/(?=-----BEGIN)/);
   expect(

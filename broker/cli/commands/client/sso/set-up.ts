@@ -14,7 +14,7 @@ import type { CliContext } from '../../../shared/context.ts';
 import { fields } from '../../../shared/output.ts';
 import { gainsField } from '../../../shared/policy-gains.ts';
 import { writeFiles } from '../../../shared/write-files.ts';
-import { proposalText } from '../../policy/policy-versions.ts';
+import { proposalText } from '../../policy/proposal.ts';
 import { fileStep } from '../../workload/client-files.ts';
 import { isLocal } from '../../workload/connection-settings.ts';
 import { DRY_RUN_TEXT } from '../../workload/flags.ts';
@@ -24,7 +24,9 @@ import {
   configHeading,
   configNotActive,
   type Instance,
+  isConfigFirst,
   openInstance,
+  policyStep,
 } from '../../workload/instance.ts';
 import { readClientSecret } from './client-secret.ts';
 import { PEOPLE_KEY, type SsoFlags } from './flags.ts';
@@ -40,7 +42,7 @@ export async function setUpSso(
   const { dryRun = false } = flags;
   const secret = await readClientSecret(context, flags);
   const instance = await openInstance(context, flags.instance, client);
-  const { mustPropose, steps } = instance;
+  const { steps } = instance;
   const trust = await planTrust(context, instance, flags);
   const ca = await planPeopleCa(client, trust.caFile);
   const preview = await planGrants(instance, trust, flags, ca.preview);
@@ -55,10 +57,7 @@ export async function setUpSso(
       ...one,
       issuer: `(the content of ${trust.caFile})`,
     }));
-  const policyStep = [
-    mustPropose ? 'propose' : `add to ${instance.policyFile}`,
-    ...formatYaml(policyChanges).trimEnd().split('\n'),
-  ];
+  const policyLines = [policyStep(instance), ...formatYaml(policyChanges).trimEnd().split('\n')];
   const configStep = [configHeading(instance), ...trust.changes];
   const plan = fields([
     [
@@ -69,7 +68,7 @@ export async function setUpSso(
     ['people CA', fileStep(trust.caFile)],
     ['profiles', profiles.map(({ step, file }) => `${step} ${file}`)],
     ['configuration', trust.changes.length > 0 ? configStep : 'keep'],
-    ['policy', Object.keys(policyChanges).length > 0 ? policyStep : 'keep'],
+    ['policy', Object.keys(policyChanges).length > 0 ? policyLines : 'keep'],
     ['other groups', preview.otherRules[0] && `keep the rules ${preview.otherRules.join(', ')}`],
     gainsField(preview.gains),
   ]);
@@ -131,7 +130,7 @@ async function applyTrust(instance: Instance, trust: Trust, caPem: string): Prom
   if (instance.overlay || instance.remote) {
     const inputs = [...trust.inputs, { setting: basename(caFile), file: caFile, text: caPem }];
     await changeConfig(instance, { ...trust, inputs: changes.length > 0 ? inputs : [] });
-    if (instance.mustPropose && instance.steps.size > 0) throw configNotActive(instance, problem);
+    if (isConfigFirst(instance)) throw configNotActive(instance, problem);
     return;
   }
   if (changes.length === 0) return;

@@ -1,6 +1,5 @@
 import { expect, it, vi } from 'vitest';
-import { proposalText } from '../policy/policy-versions.ts';
-import { proposeInCluster } from './proposal.ts';
+import { proposalText, proposeInCluster } from './proposal.ts';
 
 const page =
   (uses, more = {}) =>
@@ -16,12 +15,12 @@ it.each([
 ])('a generated proposal %s', async (_, isGoverned, audit, isWaived) => {
   const admin = vi
     .fn()
-    .mockResolvedValue({ policyHash: 'sha256:ab', possibleGain: 'a rule', differences: [] });
+    .mockResolvedValue({ policyHash: 'sha256:ab', possibleGain: 'a rule', differences: [], weakened: [] });
   const proposal = await proposeInCluster(
     { admin, audit },
     { content: Buffer.alloc(0), reason: 'add' },
     isGoverned,
   );
   expect(proposalText(proposal).includes('--min-requests 0')).toBe(isWaived);
-  expect(admin.mock.calls[0][1].atOnce === true).toBe(isGoverned && isWaived);
+  expect(admin.mock.calls[0][1].atOnce === true).toBe(isWaived);
 });

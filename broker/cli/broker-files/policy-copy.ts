@@ -1,0 +1,36 @@
+/** Keeps the instance's policy file current where the broker cannot: in a read-only directory, or in an overlay. */
+
+import type { ControlClient } from '../../client/control-client.ts';
+import { lastmile } from '../../common/command-hint.ts';
+import { replaceFile } from '../../common/fs/replace-file.ts';
+import { messageOf } from '../../common/unknown.ts';
+import { readPolicyFile } from '../../server/policy/history.ts';
+import type { CliContext } from '../shared/context.ts';
+import { type Deployment, isStoredPolicy } from './deployment.ts';
+
+/** Call it once `content` is active. The change has been made, so a failure only warns. */
+export async function updatePolicyFile(
+  { client, context }: { readonly client: ControlClient; readonly context: CliContext },
+  { config, remote }: Deployment,
+  content: Buffer,
+): Promise<void> {
+  if (remote) return;
+  const file = config.policy;
+  const problem = await replaceStored(client, file, content).catch(messageOf);
+  if (problem === undefined) return;
+  context.warn?.(
+    `${file} lacks this change, because ${problem}: before you edit or deploy that file, run ${lastmile`policy show --out ${file}`}`,
+  );
+}
+
+/** Returns why the file was not replaced, or undefined. */
+async function replaceStored(
+  client: ControlClient,
+  file: string,
+  content: Buffer,
+): Promise<string | undefined> {
+  const current = await readPolicyFile(file);
+  if (current.equals(content)) return undefined;
+  if (!(await isStoredPolicy(client, current))) return 'it has other edits';
+  return (await replaceFile(file, content, { expected: current })) ? undefined : 'it changed meanwhile';
+}
