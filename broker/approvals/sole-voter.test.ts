@@ -1,5 +1,6 @@
-import { expect, it } from 'vitest';
+import { expect, it, onTestFinished } from 'vitest';
 import { compilePolicy } from '../../policy/decide/compile.ts';
+import { ApprovalFixture, approvalRequirement } from '../../test/fakes/approvals/approval-fixture.ts';
 import { ANNA, BEN, file, person } from '../../test/fakes/approvals/quorum-policy.ts';
 import { checkSoleVoter } from './sole-voter.ts';
 
@@ -21,8 +22,20 @@ function vote({ anna = {}, approvals = 1, requester = ROOT, rule = 'l' }): strin
   return checkSoleVoter('anna', required.quorum, { requester, rule }, policy);
 }
 
-it("refuses the only vote on an operator's request if the active policy states no identity of the voter", () => {
+it("refuses the only vote on an operator's request if the active policy states no identity of the voter", async () => {
   expect(vote({})).toContain('may be the requester');
+  const fixture = await ApprovalFixture.start();
+  onTestFinished(() => fixture.close());
+  const [alice] = fixture.people;
+  fixture.approvers.set(alice.id, { ...alice.approver, spiffeId: undefined });
+  fixture.roles = ['administrators'];
+  const { allowance, ...request } = approvalRequirement();
+  const alone = { ...request, allowance: { ...allowance, quorum: { ...allowance.quorum, approvals: 1 } } };
+  const { id } = await fixture.service.requestApproval(alone);
+  const { document } = await fixture.service.get(id, { approver: alice.id });
+  await expect(
+    fixture.service.approve(id, alice.id, await alice.sign(document), alice.voter),
+  ).rejects.toThrow('may be the requester');
 });
 
 it.each([

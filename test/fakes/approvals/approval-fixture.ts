@@ -95,6 +95,8 @@ export class ApprovalFixture {
   groups = new Map<string, ReadonlySet<string>>([['treasury', new Set(this.people.map(({ id }) => id))]]);
   /** The result of `authorityOf`, by rule. */
   meanings = new Map<string, string>([['treasury-moves-funds', 'as it was']]);
+  /** The roles of every requester. */
+  roles: string[] = [];
   ownRequests: (approver: string, spiffeId: string) => boolean = (approver, spiffeId) =>
     this.approvers.get(approver)?.spiffeId === spiffeId;
   notify: ((notice: ApprovalNotification) => Promise<void>) | undefined = (notice) => {
@@ -127,7 +129,7 @@ export class ApprovalFixture {
       groupMembers: (group) => this.groups.get(group) ?? new Set(),
       ruleDescription: () => '',
       authorityOf: (rule) => this.meanings.get(rule) ?? '',
-      ownRoles: () => [],
+      ownRoles: () => this.roles,
       isOwnRequest: (approver, spiffeId) => this.ownRequests(approver, spiffeId),
       governance: undefined,
       maxClockDoubtMs: 5000,
