@@ -155,7 +155,7 @@ const RULES = `
     keys: [job/files]
     operations: [sign]
     evidence: { issuer: [github] }
-    quorum: { approvals: 1, of: treasury, within: 7d, covers: manifest }
+    quorum: { approvals: 1, of: treasury, within: 7d, covers: manifest, bind: none }
   - id: job-data
     workloads: ["${JOB}"]
     keys: [job/data, job/recovery]
