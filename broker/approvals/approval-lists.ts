@@ -146,8 +146,10 @@ export class ApprovalLists {
     return isTheirs || mayVote ? this.view(row) : undefined;
   }
 
-  async attachment(id: string, approver: string): Promise<Uint8Array | undefined> {
-    return (await this.get(id, { approver })) && (await awaitStore(this.#options.store.attachment(id)));
+  /** `who` is an approver's id, or the requester. */
+  async attachment(id: string, who: string | { readonly spiffeId: string }): Promise<Uint8Array | undefined> {
+    const view = await this.get(id, typeof who === 'string' ? { approver: who } : who);
+    return view && (await awaitStore(this.#options.store.attachment(id)));
   }
 
   /** Long-polls for changes after `cursor` that `approver` may see. Returns an empty list if `signal` aborts first. */

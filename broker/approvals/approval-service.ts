@@ -306,8 +306,8 @@ export class ApprovalService implements Approvals, ChangeApprovals {
     return this.#lists.get(id, who);
   }
 
-  attachment(id: string, approver: string): Promise<Uint8Array | undefined> {
-    return this.#lists.attachment(id, approver);
+  attachment(id: string, who: string | { readonly spiffeId: string }): Promise<Uint8Array | undefined> {
+    return this.#lists.attachment(id, who);
   }
 
   changes(

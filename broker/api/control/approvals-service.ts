@@ -1,6 +1,7 @@
 /** Implements the Approvals RPCs, which identify the caller and delegate to the approval service. */
 
 import type { MethodDecision } from '../../../policy/decision.ts';
+import { OPERATIONS } from '../../../policy/operations.ts';
 import type { Viewer } from '../../approvals/approval-lists.ts';
 import type { ApprovalService } from '../../approvals/approval-service.ts';
 import type { VoteSignature } from '../../approvals/request/approval-request.ts';
@@ -123,8 +124,11 @@ export function approvalsHandlers(services: ApprovalsServices): ReadonlyMap<stri
   });
 
   serve('GetAttachment', async ({ id }, caller) => {
-    const { approver } = await voter(caller, 'GetAttachment');
-    const content = await approvals.attachment(id, approver);
+    const own = await ownRequest(caller, id);
+    // A workload sent its own content. A policy's difference may hold what its proposer must not see.
+    const isOwnContent = OPERATIONS.some((operation) => operation === own?.act.operation);
+    const who = isOwnContent ? actorOf(caller) : (await voter(caller, 'GetAttachment')).approver;
+    const content = await approvals.attachment(id, who);
     if (content === undefined)
       throw new Failure('REQUEST_INVALID', 'the attachment does not exist or you may not see it');
     return { content };

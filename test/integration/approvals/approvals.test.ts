@@ -123,6 +123,7 @@ describe('a 2-of-3 quorum', () => {
     const shown = await lastmile('bob', 'show', id);
     for (const part of ['pay 100 EUR to DE02 1203', PAYMENTS, KEY, RULE, '0 of 2'])
       expect(shown).toContain(part);
+    expect(await lastmile('payments', 'show', id)).toContain('| pay 100 EUR to DE02 1203');
     expect(await byAlice(id)).toContain('1 of 2');
     expect(await ask('pay 100 EUR to DE02 1203')).toBe(id);
     expect(await byBob(id)).toContain('the request is approved');

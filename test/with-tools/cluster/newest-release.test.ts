@@ -27,6 +27,7 @@ const DATA_KEY = 'payments/data';
 const RULES = `
   - { id: budget, workloads: ["${BILLING}"], keys: [${KEY}], operations: [sign], limits: [{ max: 2, per: life, by: key }] }
   - { id: approved, workloads: ["${BILLING}"], keys: [payments/webhook], operations: [mac], quorum: { approvals: 1, of: owners, within: 1h, covers: rule } }
+  - { id: reviewed, workloads: ["${BILLING}"], keys: [payments/statements], operations: [sign-jwt], quorum: { approvals: 1, of: owners, within: 1h } }
 `;
 const SIGNED = { key: KEY, algorithm: 'ES256', message: Buffer.from('a message') };
 
@@ -211,6 +212,22 @@ describe.each([
     await succeeds(members[writer], `approvals approve ${approval} --jws-key ${key} --yes --as alice`);
     await eventually(() => there.mac(request));
     expect((await refusal(here.mac(request))).reason).toBe('APPROVAL_REQUIRED');
+  });
+
+  it('an approval of a content', async () => {
+    await using here = await members[writer].workload('billing', { deadlineMs: 60_000 });
+    const request = { key: 'payments/statements', claims: { iban: `of ${writer}` }, lifetimeSeconds: 60 };
+    const { approval } = (await refusal(here.signJwt(request))).metadata;
+    await expectAtBoth(
+      (at) => succeeds(at, `approvals show ${approval} --as alice`),
+      expect.stringContaining(`"iban": "of ${writer}"`),
+    );
+    const key = join(members[reader].directory, 'approvers/alice.pem');
+    await succeeds(members[reader], `approvals approve ${approval} --jws-key ${key} --yes --as alice`);
+    // Whichever member opened the request, the newer one can use it.
+    await using newer = await members.newer.workload('billing', { deadlineMs: 60_000 });
+    await eventually(() => newer.signJwt(request));
+    expect(await json(members.newer, `approvals show ${approval} --as alice`)).toMatchObject({ used: 1 });
   });
 
   it('a policy', async () => {
