@@ -60,7 +60,7 @@ beforeAll(async () => {
         isRecentComplete: true,
       }),
       get: async (_person, id) => open.get(id),
-      attachment: async (_person, id) => lists.get(id) ?? attachment,
+      attachment: async (_person, id) => (lists.has(id) ? lists.get(id) : attachment),
       approve: async ({ approver }, id, signature) => {
         votes.push({ approver, id, signature });
         const detail = open.get(id);
@@ -401,7 +401,7 @@ describe('a release on a phone', () => {
     expect(await page.locator('.lines li').allTextContents()).toEqual(
       names.map((name) => name + hexOf(name)),
     );
-    await expectOnFirstScreen('#attachment-text');
+    await expectOnFirstScreen('#approval-content .claim');
     await page.tap('#approve');
     await page.getByText('Your approval is recorded').waitFor();
     expect(votes).toMatchObject([{ id: detail.id }]);
@@ -578,6 +578,22 @@ describe('the page', () => {
     await visitor.page.getByRole('button', { name: 'Approve with your passkey' }).click();
     await visitor.page.getByText('so you cannot approve').waitFor();
     expect(votes).toEqual([]);
+  });
+
+  test('says that the attached content is missing, and lets the approver only reject', async () => {
+    await visitAsApprover();
+    const detail = ask(
+      { content: { kind: 'attached', sha256: sha256('a'), bytes: 1 } },
+      { hasAttachment: true },
+    );
+    lists.set(detail.id, undefined);
+    await signIn(`/#${detail.id}`);
+    await visitor.page.getByText('The broker does not have the content').waitFor();
+    await visitor.page.getByRole('button', { name: 'Approve with your passkey' }).click();
+    await visitor.page.getByText('so you cannot approve').waitFor();
+    expect(votes).toEqual([]);
+    expect(await visitor.page.locator('#reject-form').isVisible()).toBe(true);
+    expect(visitor.complaints.splice(0)).toEqual([expect.stringContaining('404')]);
   });
 
   test('shows an error and records no vote when user verification fails', async () => {

@@ -56,7 +56,7 @@ const message = element('message', HTMLElement);
 
 let signedIn: SignedIn | undefined;
 let current: ApprovalDetail | undefined;
-/** Proves to the broker that the displayed request's attachment was fetched. Empty until then. */
+/** Proves to the broker that the displayed request's attachment was fetched. Otherwise empty. */
 let contentProof = '';
 let savedUrl = '';
 
@@ -212,6 +212,7 @@ async function showApproval(id: string): Promise<void> {
   const request = JSON.parse(detail.document) as SignedRequest;
   const { content, bound = {} } = request;
   const bareDigest = await checkedDigest(content, detail.digest);
+  const attached = await attachmentOf(detail, request);
   // Nothing can be signed if rendering fails. There is no await between here and `current = detail`.
   current = undefined;
   const [terms, technical] = termsParts(request, detail.keyVersion);
@@ -219,7 +220,7 @@ async function showApproval(id: string): Promise<void> {
   fill('approval-scope', ...scopePart(request));
   fill('approval-status', ...statusOf({ ...detail, notAfter: request.notAfter }));
   fill('approval-requester', ...requesterPart(request));
-  fill('approval-content', ...contentPart(request, bareDigest));
+  fill('approval-content', ...attached.parts, ...contentPart(request, bareDigest));
   element('content-card', HTMLElement).hidden = content.kind === 'any';
   const claims = { bound: boundPart(bound), unbound: unboundPart(detail.claims ?? {}, bound) };
   for (const [name, part] of Object.entries(claims)) {
@@ -244,16 +245,11 @@ async function showApproval(id: string): Promise<void> {
     ]),
   );
   fill('approval-votes', ...votesPart(detail));
-  element('attachment', HTMLElement).hidden = !detail.hasAttachment;
-  for (const part of ['digest', 'text', 'save']) fill(`attachment-${part}`);
   showChoices(detail, request);
   element('reason', HTMLTextAreaElement).value = '';
-  contentProof = '';
+  contentProof = attached.proof;
   current = detail;
   show('approval');
-  if (!detail.hasAttachment) return;
-  if (detail.state === 'open' || detail.state === 'approved') await fetchAttachment();
-  else fill('attachment-digest', 'The content was deleted when the request closed.');
 }
 
 /** Shows the buttons that this approver can use, and says what a vote would do. */
@@ -288,30 +284,40 @@ function challengeOf(act: string): Promise<Uint8Array<ArrayBuffer>> {
   return sha256(new TextEncoder().encode(ACT_DOMAIN + act));
 }
 
-async function fetchAttachment(): Promise<void> {
-  if (current === undefined) return;
-  const { id } = current;
-  const { content, operation } = JSON.parse(current.document) as SignedRequest;
-  const bytes = fromBase64((await callApi<AttachedContent>('attachment', { id })).content);
-  const [digest, proof] = [toBase64Url(await sha256(bytes)), await proofOf(id, bytes)];
-  // The approver may have opened another request meanwhile.
-  if (current?.id !== id) return;
-  if (content.kind === 'any' || content.sha256 !== digest)
-    throw new Error('the fetched content does not match the digest in this request: do not approve it');
+/** Renders the checked attachment, or says why it cannot. Without a proof, the approver can only reject. */
+async function attachmentOf(
+  { id, state, hasAttachment }: ApprovalDetail,
+  { content, operation }: SignedRequest,
+): Promise<{ readonly parts: (Node | string)[]; readonly proof: string }> {
+  const without = (style: string, why: string) => ({ parts: [node('p', style, why)], proof: '' });
+  if (!hasAttachment || content.kind === 'any') return { parts: [], proof: '' };
+  if (state !== 'open' && state !== 'approved')
+    return without('small', 'The content is not kept once a request closes.');
+  let bytes: Uint8Array<ArrayBuffer>;
+  try {
+    bytes = fromBase64((await callApi<AttachedContent>('attachment', { id })).content);
+  } catch (error) {
+    if (!(error instanceof Refused) || error.reason !== 'not-found') throw error;
+    return without(
+      'alert',
+      'The broker does not have the content: the requester must withdraw and ask again.',
+    );
+  }
+  if (toBase64Url(await sha256(bytes)) !== content.sha256)
+    return without('alert', 'The content does not match the digest in this request: do not approve it.');
   const isList = content.kind === 'manifest';
-  fill(
-    'attachment-text',
-    ...(isList ? manifestPart(bytes, content.files) : attachmentPart(bytes, operation)),
-  );
-  fill('attachment-digest', `${bytes.length} bytes; the SHA-256 matches the digest in the request.`);
-  contentProof = proof;
   const save = document.createElement('a');
   save.textContent = isList ? 'Save the list' : 'Save the content';
   save.download = `content-of-${id}.${isList ? 'txt' : 'bin'}`;
   URL.revokeObjectURL(savedUrl);
   savedUrl = URL.createObjectURL(new Blob([bytes], { type: 'application/octet-stream' }));
   save.href = savedUrl;
-  element('attachment-save', HTMLElement).replaceChildren(save);
+  const parts = [
+    ...(isList ? manifestPart(bytes, content.files) : attachmentPart(bytes, operation)),
+    node('p', 'small', `${bytes.length} bytes; the SHA-256 matches the digest in the request.`),
+    node('p', '', save),
+  ];
+  return { parts, proof: await proofOf(id, bytes) };
 }
 
 async function proofOf(id: string, content: Uint8Array<ArrayBuffer>): Promise<string> {
@@ -323,9 +329,7 @@ async function approve(): Promise<void> {
   if (current === undefined || signedIn === undefined) return;
   const { id, document: act, hasAttachment } = current;
   if (hasAttachment && contentProof === '')
-    throw new Error(
-      'The content is missing or does not match its digest, so you cannot approve. Reload the page to try again.',
-    );
+    throw new Error('The content is missing or does not match its digest, so you cannot approve.');
   const assertion = await getAssertion(await challengeOf(act), signedIn.credentialIds);
   const { state } = await callApi<VoteResult>('approve', { id, contentProof, ...assertion });
   const { open } = await returnToList();
