@@ -42,7 +42,13 @@ import {
   type WithFirstFindings,
   withFirstFindings,
 } from './first-findings.ts';
-import { type PolicyHistoryStore, policyHash, readPolicyFile, writePolicyFile } from './history.ts';
+import {
+  type PolicyHistoryStore,
+  policyHash,
+  readPolicyFile,
+  requireWritable,
+  writePolicyFile,
+} from './history.ts';
 import { LastingOverlaps, type OverlapMark, withOverlaps } from './overlap-mark.ts';
 import { checkAtStart, fileUnlessHeld, keepIfLost } from './policy-at-start.ts';
 import {
@@ -458,11 +464,14 @@ export class PolicyHolder {
       try {
         const inFile = policyHash(await readPolicyFile(file));
         if (hash === previous || hash === inFile) return;
-        // A new member may start with any earlier policy in its file, as with a ConfigMap.
-        const isStale = stale.includes(inFile) || (previous === undefined && (await wasActivated(inFile)));
-        const bytes = isStale ? await history.read(hash) : undefined;
-        if (bytes === undefined) return;
-        if (!(await this.#writeFile(bytes, inFile))) await hold.dismiss(inFile, inFile);
+        if (stale.includes(inFile)) {
+          const bytes = await history.read(hash);
+          if (bytes === undefined || !(await this.#writeFile(bytes, inFile)))
+            await hold.dismiss(inFile, inFile);
+        } else if (previous === undefined && (await wasActivated(inFile))) {
+          // A new member's ConfigMap may have any earlier policy.
+          await requireWritable(file).catch(() => hold.dismiss(inFile, inFile));
+        }
       } catch (error) {
         log('warn', 'policy activated, but the policy file could not be updated', { error: String(error) });
       }

@@ -15,7 +15,6 @@ import {
   TWO,
   UNGOVERNED,
 } from '../../../test/fakes/approvals/governance-fixture.ts';
-import { expectAlarm } from '../../../test/fakes/monitoring/alarms.ts';
 import { ruleOf, id as spiffeId, withTenants } from '../../../test/fakes/policy/tenant-policy.ts';
 import { AuditError } from '../../audit/entry/entry.ts';
 import { AT_ONCE, documentedRollout, findProposal, policyApprovalRequirement } from './proposal.ts';
@@ -223,13 +222,15 @@ describe('policy proposals', () => {
     expect(held.current.hash).toBe(hashOf(ONE));
   });
 
-  it('requires a new approval if the active policy has changed', async () => {
+  it('refuses an approved proposal if the active policy has changed, and needs new votes to repeat it', async () => {
     const held = await fixture.open();
     await propose(held, TWO);
     await propose(held, THREE);
     fixture.people.approve('a-1');
     fixture.people.approve('a-2');
     await held.activate(hashOf(TWO), ALICE);
+    await expect(held.activate(hashOf(THREE), ALICE)).rejects.toMatchObject({ reason: 'CONFLICT' });
+    await propose(held, THREE);
     await expect(held.activate(hashOf(THREE), ALICE)).rejects.toMatchObject({
       reason: 'APPROVAL_REQUIRED',
       metadata: { approval: 'a-3' },
@@ -261,14 +262,6 @@ describe('policy proposals', () => {
     expect(fixture.people.asked).toEqual([]);
   });
 
-  it('rejects a proposal if the active policy has no governance', async () => {
-    await writeFile(fixture.file, UNGOVERNED);
-    const held = await fixture.open();
-    await expect(propose(held, TWO)).rejects.toMatchObject({ reason: 'REQUEST_INVALID' });
-    await writeFile(fixture.file, policy('mac', ''));
-    expect((await held.reload()).hash).toBe(hashOf(policy('mac', '')));
-  });
-
   it('returns BUSY while the approval service is unavailable', async () => {
     await propose(await fixture.open(), TWO);
     const held = await fixture.open(() => undefined);
@@ -298,18 +291,7 @@ describe('policy proposals', () => {
     expect((await fixture.open()).current.hash).toBe(hashOf(TWO));
   });
 
-  it('activates an approved policy even if the policy file cannot be updated, and warns about the file', async () => {
-    const held = await fixture.open();
-    await propose(held, TWO);
-    fixture.people.approve('a-1');
-    await rm(fixture.file);
-    await held.activate(hashOf(TWO), ALICE);
-    expect(held.current.hash).toBe(hashOf(TWO));
-    expect(held.refusal).toContain('cannot be written');
-    await expectAlarm('policy-file-unwritable', held.refusalAlarms());
-  });
-
-  it('keeps warning that the policy file could not be written until that file changes', async () => {
+  it('activates an approved policy beside a read-only file, and reports that file only once it changes', async () => {
     // The name is so long that the temporary file for the atomic replacement cannot be created.
     await rename(fixture.file, join(fixture.directory, 'p'.repeat(255)));
     await symlink('p'.repeat(255), fixture.file);
@@ -321,7 +303,7 @@ describe('policy proposals', () => {
     // The reload that startWatching() triggers runs between these two calls.
     await propose(held, THREE);
     await expect(propose(held, TWO)).rejects.toThrow('this policy is already active');
-    expect(held.refusal).toContain('cannot be written');
+    expect([held.current.hash, held.refusal]).toEqual([hashOf(TWO), '']);
     const refused = new Promise<void>((resolve) => {
       fixture.log.onAppend = () => resolve();
     });

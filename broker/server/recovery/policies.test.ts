@@ -244,12 +244,12 @@ it("under governance, returning to the file's policy still needs approval", asyn
   expect(await activate(OLD)).toEqual(green(OLD));
 });
 
-it('an activation that failed on a read-only file does not supersede that file', async () => {
+it('holds a read-only file that an activation has superseded, also after a restore', async () => {
   makeReadOnly();
-  await expect(activate(OLD)).rejects.toThrow('ENAMETOOLONG');
+  expect(await activate(OLD)).toEqual(green(OLD));
   await backUp();
   await restoreWith(STORED);
-  expect(await start()).toEqual(green(STORED));
+  expect(await start()).toEqual(held(OLD));
 });
 
 it('holds a file that only the stored texts know, after a restore that left no recovery.json', async () => {
