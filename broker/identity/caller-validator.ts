@@ -8,14 +8,14 @@ import { Failure } from '../common/errors/failure.ts';
 import type { Cause } from '../proto/causes.ts';
 import type { Caller } from './caller.ts';
 import { callerFields } from './caller-facts.ts';
-import { checkCutOffs } from './cut-off-check.ts';
+import { type BootstrapRoots, checkCutOffs } from './cut-off-check.ts';
 import type { Lineage, OwnCertificate } from './identity.ts';
 import { type IdentityFreezes, isEvidenceFrozen, isOriginFrozen } from './origin.ts';
 
 export interface CallerValidatorOptions {
   readonly freezes: IdentityFreezes;
   readonly certificateStatus?: { problemOf(certificate: OwnCertificate): string | undefined };
-  readonly renewalLines?: { check(caller: Caller): Failure | undefined };
+  readonly renewalLines?: BootstrapRoots & { check(caller: Caller): Failure | undefined };
   /** The broker's wall clock, in milliseconds. */
   readonly clock: { now(): number; identityNow?(): number; staysExpired?(expiresAt: number): boolean };
   readonly audit: {
@@ -75,7 +75,7 @@ export class CallerValidator {
     const { spiffeId, credential } = identity;
     if (this.#isNameFrozen(spiffeId)) return frozen('this identity');
     // A cut-off comes with freezes of the old keys. Their holder needs a new key, and must not wait for an unfreeze.
-    const cutOff = checkCutOffs(freezes, identity);
+    const cutOff = checkCutOffs(freezes, identity, this.#options.renewalLines);
     if (cutOff !== undefined) return cutOff;
     if (isOriginFrozen(freezes, identity)) {
       return frozen('the login or credential that requested your certificate');
@@ -148,7 +148,7 @@ export class CallerValidator {
     if (operation !== 'Admin.Unfreeze' && operation !== 'Admin.ListFreezes') return false;
     if (this.#options.administrators?.().includes(identity.spiffeId.id) !== true) return false;
     if (isOriginFrozen(this.#options.freezes, identity)) return false;
-    if (checkCutOffs(this.#options.freezes, identity) !== undefined) return false;
+    if (checkCutOffs(this.#options.freezes, identity, this.#options.renewalLines) !== undefined) return false;
     return !this.#isFrozenItself(identity.credential);
   }
 

@@ -5,6 +5,7 @@ import { AttestingFixture, type Party } from '../../test/fakes/identity/attestin
 import { API, callerOf, callFor, OTHER, policyOf } from '../../test/fakes/key-use/key-use-fixture.ts';
 import { ALICE, OPERATORS_POLICY } from '../../test/fakes/key-use/operator-services.ts';
 import { createTestPki } from '../../test/fakes/pki.ts';
+import { cutOffSubject, cutOffsIn } from '../state/cut-offs.ts';
 import { CallerValidator } from './caller-validator.ts';
 import { credentialKeyOf } from './credential-key.ts';
 import { checkCutOffs } from './cut-off-check.ts';
@@ -86,6 +87,51 @@ it('lets no administrator lift a freeze with a certificate that is cut off', asy
   await change('Freeze');
   await expect(lift(AT)).rejects.toMatchObject({ reason: 'CREDENTIAL_FROZEN' });
   await expect(lift(LATER)).resolves.toBeUndefined();
+});
+
+describe('a removal', () => {
+  const removal = (at: number) =>
+    cutOffSubject({ workload: API, time: new Date(at).toISOString(), admitted: [], isRemoval: true });
+
+  it('cannot be lifted, unless a wrong clock has put it in the future', async () => {
+    const subject = removal(Date.now());
+    expect(await change('Freeze', subject)).toBe('OK');
+    expect(await change('Unfreeze', subject)).toBe('REQUEST_INVALID');
+    expect(await sign(await dated(AT))).toBe('CREDENTIAL_FROZEN');
+    const ahead = removal(Date.now() + 3_600_000);
+    await broker.freezes.put({ kind: 'cut-off', subject: ahead, reason: 'r', by: ALICE, since: TIME });
+    expect(await change('Unfreeze', ahead)).toBe('OK');
+  });
+
+  it('is refused if a slow clock has dated it', async () => {
+    expect(await change('Freeze', removal(AT))).toBe('REQUEST_INVALID');
+  });
+
+  const freezes = { cutOffsOf: (id: string) => cutOffsIn([{ kind: 'cut-off', subject: removal(AT) }], id) };
+  const jwt = appraised({ kind: 'oidc', issuedAt: AT });
+  const svid = appraised({ kind: 'x509-svid', issuedAt: AT });
+  const attested = (...evidence: object[]) => ({ type: 'issued', notBefore: LATER, attested: { evidence } });
+  const requestedBy = (requester: object) => ({
+    lineage: { origin: [{ id: API, evidence: [], ...requester }] },
+  });
+
+  it.each([
+    ['a bootstrap certificate', API, { authorityKeys: ['ours'] }, true],
+    ['a later one', API, { authorityKeys: ['ours'], leafNotBefore: LATER }, false],
+    ["another issuer's certificate", API, { authorityKeys: ['spire'] }, false],
+    ['one that the broker signed', API, { lineage: { origin: [] } }, true],
+    ['a later renewal', API, { ...requestedBy({ line: { issuedAt: AT } }), leafNotBefore: LATER }, true],
+    ['a credential for its certificate', API, { ...attested(svid), authorityKeys: ['ours'] }, true],
+    ["a credential for another issuer's", API, { ...attested(svid), authorityKeys: ['spire'] }, false],
+    ['a credential for an old JWT', API, { ...attested(jwt), authorityKeys: ['ours'] }, false],
+    ['a certificate that it requested', OTHER, requestedBy({}), true],
+    ['one that it requested with a JWT', OTHER, requestedBy({ evidence: [jwt] }), false],
+  ])('judges %s', (_what, id, credential, isRefused) => {
+    const { identity } = callerOf(id);
+    const caller = { ...identity, credential: { ...identity.credential, leafNotBefore: AT, ...credential } };
+    const failure = checkCutOffs(freezes, caller, { isRootTrusted: (key) => key === 'ours' });
+    expect(failure?.message.includes('was removed') ?? false).toBe(isRefused);
+  });
 });
 
 describe('derived credentials', () => {

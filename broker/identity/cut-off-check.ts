@@ -11,14 +11,20 @@ import type { Requester, WorkloadIdentity } from './identity.ts';
 import type { IdentityFreezes } from './origin.ts';
 
 type CutOffs = Pick<IdentityFreezes, 'cutOffsOf'>;
+export type BootstrapRoots = { isRootTrusted(keyDigest: string): boolean };
 type Credential = WorkloadIdentity['credential'];
 
-export function checkCutOffs(freezes: CutOffs, identity: WorkloadIdentity): Failure | undefined {
+/** @param bootstrap recognises the key of a bootstrap root. Without it, every authority counts as one. */
+export function checkCutOffs(
+  freezes: CutOffs,
+  identity: WorkloadIdentity,
+  bootstrap?: BootstrapRoots,
+): Failure | undefined {
   const { spiffeId, credential } = identity;
   // A dry run describes an identity, and has no credential to date.
   if (credential.sha256 === '') return undefined;
   const own = freezes.cutOffsOf(spiffeId.id);
-  const ofOwn = own.length > 0 ? own.find((cutOff) => refusesCredential(cutOff, credential)) : undefined;
+  const ofOwn = own.length > 0 ? ownCutOff(own, credential, bootstrap) : undefined;
   if (ofOwn !== undefined) return refusal('your certificate or token', ofOwn);
   const ofSubject = subjectCutOff(freezes, credential);
   if (ofSubject !== undefined) return refusal("your subject's token", ofSubject);
@@ -29,7 +35,13 @@ export function checkCutOffs(freezes: CutOffs, identity: WorkloadIdentity): Fail
   return undefined;
 }
 
-function refusal(what: string, { workload, time }: CutOff): Failure {
+function refusal(what: string, { workload, time, isRemoval }: CutOff): Failure {
+  if (isRemoval) {
+    const problem = `your certificate, or one that it derives from, is not dated after ${time}, when ${workload} was removed`;
+    return new Failure('CREDENTIAL_FROZEN', `${problem}: get a new one, for a new key`, {
+      because: 'cut-off',
+    });
+  }
   return new Failure(
     'CREDENTIAL_FROZEN',
     `${what} is not dated after ${time}, the cut-off of ${workload}: get a new one, for a new key. An issuer may backdate by up to an hour, so retry later or ask your security team to admit a new certificate. A JWT needs \`iat\``,
@@ -41,6 +53,19 @@ function issueTime(credential: Credential): number {
   return credential.type === 'issued' ? credential.notBefore : (credential.leafNotBefore ?? 0);
 }
 
+function ownCutOff(
+  cutOffs: readonly CutOff[],
+  credential: Credential,
+  bootstrap: BootstrapRoots | undefined,
+): CutOff | undefined {
+  const { lineage, authorityKeys = [] } = credential;
+  const isFromOwnCa =
+    lineage !== undefined || authorityKeys.some((key) => bootstrap?.isRootTrusted(key) ?? true);
+  return cutOffs.find(
+    (cutOff) => (isFromOwnCa || !cutOff.isRemoval) && refusesCredential(cutOff, credential),
+  );
+}
+
 function refusesCredential(cutOff: CutOff, credential: Credential): boolean {
   if (credential.type !== 'issued') return isCutOff(cutOff, issueTime(credential), credential.keySha256);
   if (isCutOff(cutOff, issueTime(credential))) return true;
@@ -50,7 +75,7 @@ function refusesCredential(cutOff: CutOff, credential: Credential): boolean {
 /** Hardware evidence is always fresh, and a statement is public and establishes no identity. */
 function refusesEvidence(cutOff: CutOff, { kind, issuedAt }: AppraisedEvidence, key?: string): boolean {
   if (kind === 'x509-svid') return isCutOff(cutOff, issuedAt, key);
-  if (kind === 'oidc' || kind === 'jwt-svid') return isCutOff(cutOff, issuedAt);
+  if (kind === 'oidc' || kind === 'jwt-svid') return !cutOff.isRemoval && isCutOff(cutOff, issuedAt);
   return false;
 }
 
@@ -65,8 +90,11 @@ function requesterCutOff(freezes: CutOffs, requester: Requester, derivedAt: numb
   const { id, key, onBehalfOf, evidence } = requester;
   // The subject's token is the last piece of evidence.
   const ownCount = onBehalfOf === undefined ? evidence.length : evidence.length - 1;
-  const refuses = (cutOff: CutOff, pieces: readonly AppraisedEvidence[]): boolean =>
-    isCutOff(cutOff, derivedAt, key) || pieces.some((one) => refusesEvidence(cutOff, one, key));
+  const refuses = (cutOff: CutOff, pieces: readonly AppraisedEvidence[]): boolean => {
+    const hadCertificate = pieces.length === 0 || pieces.some(({ kind }) => kind === 'x509-svid');
+    if (cutOff.isRemoval && !hadCertificate) return false;
+    return isCutOff(cutOff, derivedAt, key) || pieces.some((one) => refusesEvidence(cutOff, one, key));
+  };
   const own = freezes.cutOffsOf(id).find((cutOff) => refuses(cutOff, evidence.slice(0, ownCount)));
   if (own !== undefined || onBehalfOf === undefined) return own;
   return freezes.cutOffsOf(onBehalfOf).find((cutOff) => refuses(cutOff, evidence.slice(ownCount)));

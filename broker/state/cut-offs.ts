@@ -3,6 +3,8 @@
  *
  * Its subject holds all of its terms: `SPIFFE-ID@TIME`, then `+KEY` for each admitted key. Each cut-off applies on its
  * own, so adding one never allows anything. Replication, replay and restore can therefore treat it like any freeze.
+ *
+ * A removal is the cut-off of `workload remove`. It refuses only what derives from Lastmile's own CAs, and cannot be lifted.
  */
 
 /** The kind of the freeze, and `what` in its audit entries. */
@@ -16,12 +18,17 @@ export interface CutOff {
   readonly time: string;
   /** The hex SHA-256 of each public key whose certificates pass, whatever their date. */
   readonly admitted: readonly string[];
+  readonly isRemoval?: true;
 }
+
+/** No key has this digest, so a release that knows no removals enforces one as an ordinary cut-off. */
+const REMOVAL_MARK = '0'.repeat(64);
 
 const SUBJECT = /^(spiffe:\/\/[^@]+)@(\d{4}-[\d-]{5}T[\d:]{8}\.\d{3}Z)((?:\+[0-9a-f]{64})*)$/;
 
-export function cutOffSubject({ workload, time, admitted }: CutOff): string {
-  return [`${workload}@${time}`, ...[...new Set(admitted)].sort()].join('+');
+export function cutOffSubject({ workload, time, admitted, isRemoval }: CutOff): string {
+  const keys = isRemoval ? [REMOVAL_MARK] : [...new Set(admitted)].sort();
+  return [`${workload}@${time}`, ...keys].join('+');
 }
 
 /** Takes a freeze, or an entry's `what` and `whom`. Returns undefined for any other kind, or a malformed subject. */
@@ -29,6 +36,7 @@ export function parseCutOff(freeze: { readonly kind: string; readonly subject: s
   if (freeze.kind !== CUT_OFF) return undefined;
   const [, workload, time = '', keys = ''] = SUBJECT.exec(freeze.subject) ?? [];
   if (workload === undefined || new Date(time).toJSON() !== time) return undefined;
+  if (keys === `+${REMOVAL_MARK}`) return { workload, time, admitted: [], isRemoval: true };
   return { workload, time, admitted: keys.split('+').slice(1) };
 }
 

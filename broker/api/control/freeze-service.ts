@@ -7,6 +7,7 @@ import type { EvidenceSource } from '../../../policy/names/identity-facts.ts';
 import { parseSpiffeId, SpiffeIdError } from '../../../policy/names/spiffe-id.ts';
 import { findCredentialKey } from '../../audit/query/credential-key.ts';
 import type { LogReader } from '../../audit/reader/log-reader.ts';
+import { commandName } from '../../common/command-hint.ts';
 import { Failure } from '../../common/errors/failure.ts';
 import { SNP_HEX_DIGITS } from '../../identity/hardware/claims.ts';
 import type { KeyCatalog } from '../../keys/key-catalog.ts';
@@ -150,6 +151,7 @@ export function serveFreezes({ serve, change, position }: OperatorMethods, servi
       throw new Failure('REQUEST_INVALID', held ?? `${kind} ${truncateForAudit(subject)} is not frozen`);
     }
     requireUnchanged(row, request);
+    refuseRemoval(row);
     if (what !== 'credential') return { log: await lift(permission, row, request) };
     const keys = freezes.keysFrozenWith(subject);
     const keyRows = keys.flatMap((key) => freezes.get(what, keySubject(subject, key)) ?? []);
@@ -166,6 +168,16 @@ function requireUnchanged(row: FreezeRow, { kind, subject, since }: UnfreezeRequ
   throw new Failure(
     'REQUEST_INVALID',
     `${kind} ${truncateForAudit(subject)} was frozen again at ${row.since}, and stays frozen`,
+  );
+}
+
+/** A removal in the future came from a wrong clock, and would refuse every new certificate too. */
+function refuseRemoval(row: FreezeRow): void {
+  const cutOff = parseCutOff(row);
+  if (!cutOff?.isRemoval || Date.parse(cutOff.time) > Date.now() + MAX_AHEAD_MS) return;
+  throw new Failure(
+    'REQUEST_INVALID',
+    `the earlier certificates of ${cutOff.workload} ended permanently with its removal: ${commandName('workload add')} issues a new one`,
   );
 }
 
@@ -279,6 +291,11 @@ function validCutOff(services: FreezeServices, subject: string): string {
   if (Date.parse(cutOff.time) > Date.now() + MAX_AHEAD_MS) {
     throw invalid(
       `the cut-off ${cutOff.time} is in the future: check the clock, and freeze the workload again`,
+    );
+  }
+  if (cutOff.isRemoval && Date.parse(cutOff.time) < Date.now() - MAX_AHEAD_MS) {
+    throw invalid(
+      `the removal at ${cutOff.time} is in the past, and would miss later certificates: check the clock`,
     );
   }
   return subject;

@@ -7,6 +7,6 @@ export const BOOTSTRAP_CA_NAME = 'Lastmile bootstrap CA';
 export const DEVELOPMENT_CA_NAME = 'Lastmile development CA';
 
 /** Node gives undefined for an empty subject. */
-export function isCreatedByInit({ subject = '' }: X509Certificate): boolean {
+export function isCreatedByInit({ subject = '' }: Pick<X509Certificate, 'subject'>): boolean {
   return [BOOTSTRAP_CA_NAME, DEVELOPMENT_CA_NAME].some((name) => subject.startsWith(`CN=${name}`));
 }

@@ -90,7 +90,7 @@ export function cutOffsOf(freezes: Freezes, workload: string): (CutOff & { reado
   return freezes.names.flatMap((name) => {
     if (!name.startsWith(`${CUT_OFF} `)) return [];
     const cutOff = parseCutOff({ kind: CUT_OFF, subject: name.slice(CUT_OFF.length + 1) });
-    if (cutOff?.workload !== workload) return [];
+    if (cutOff?.workload !== workload || cutOff.isRemoval) return [];
     return { ...cutOff, loggedAt: freezes.get(name)?.time ?? '' };
   });
 }

@@ -13,12 +13,12 @@ import { requireAuthority } from './renew.ts';
 /** Issues an X.509-SVID and writes a client profile for `--as NAME`. Never overwrites a file. @throws InitError */
 export async function addClient(
   directory: string,
-  client: { readonly name: string; readonly spiffeId: string },
+  client: { readonly name: string; readonly spiffeId: string; readonly earliest?: number | undefined },
   reach: ConnectionSettings,
   now: number = Date.now(),
 ): Promise<void> {
   await requireDevelopmentInstance(directory);
-  const { name, spiffeId } = client;
+  const { name, spiffeId, earliest } = client;
   if (!/^[a-z0-9][a-z0-9-]{0,63}$/.test(name)) {
     throw new InitError(
       'NAME_INVALID',
@@ -30,7 +30,7 @@ export async function addClient(
   const authority = await requireAuthority(directory, now);
   const { issueX509Svid, trustDomainOf } = await import('../ca/pki.ts');
   checkSpiffeId(spiffeId, trustDomainOf(authority.certificatePem), reach.brokerId);
-  const svid = await issueX509Svid(authority, { spiffeId }, now);
+  const svid = await issueX509Svid(authority, { spiffeId, earliest }, now);
   const written: string[] = [];
   try {
     // Write the key first, so that a certificate never exists without its key.

@@ -29,10 +29,13 @@ export async function addClientTo({
   directory,
   name,
   spiffeId,
+  earliest,
 }: {
   readonly directory: string;
   readonly name: string;
   readonly spiffeId: string;
+  /** The certificate is not backdated beyond this whole second. */
+  readonly earliest?: number | undefined;
 }): Promise<{ readonly certificate: string; readonly key: string; readonly profile: string }> {
   // Check this first, so that a production instance gets this error instead of a configuration error.
   await requireDevelopmentInstance(directory).catch((cause: unknown) => {
@@ -50,7 +53,7 @@ export async function addClientTo({
     workloads: formatAddress(workloads),
     control: formatAddress(control),
   };
-  await addClient(directory, { name, spiffeId }, await connectionSettingsOf(config, addresses));
+  await addClient(directory, { name, spiffeId, earliest }, await connectionSettingsOf(config, addresses));
   const file = (path: string): string => join(directory, path);
   return {
     certificate: file(`pki/${name}.crt`),

@@ -102,6 +102,7 @@ export class CommandLine {
       return { policyHash: policyHash(request.content as Buffer), approved: true };
     });
     this.broker.answers.set('ActivatePolicy', (request) => ({ policyHash: request.policyHash }));
+    for (const method of ['ListFreezes', 'Freeze']) this.broker.answers.getOrInsert(method, () => ({}));
   }
 
   /** Clears the stubs and the recorded request between tests. */

@@ -171,7 +171,7 @@ describe.runIf(process.getuid?.() === 0)(
       expect(await renew()).toEqual({
         ...{ broker: 'renewed', alice: 'renewed', orders: 'renewed' },
         bob: 'the policy gives it no access',
-        gone: 'the policy gives it no access',
+        gone: 'it is frozen',
         leaked: 'it is frozen',
         foreign: 'this CA did not issue it',
       });

@@ -198,7 +198,7 @@ describe('`workload add` and `workload remove` with a certificate identity', () 
   it('removal revokes access, restores the policy file and keeps the key', async () => {
     expect((await succeed('workload remove orders')).err).toBe('');
     expect(read('policy.yaml')).toBe(original);
-    await refuse('sign orders/jwt --as orders', 'POLICY_DENIED');
+    await refuse('sign orders/jwt --as orders', 'CREDENTIAL_FROZEN');
     await succeed('keys show orders/jwt');
     await succeed('workload remove orders');
     await refuse('workload remove typo', 'no rule or client profile');
@@ -352,7 +352,8 @@ describe('workload commands when policy changes need approval', () => {
     await succeed(`approvals approve ${approval} --as alice --ssh-key approvers/alice --yes`);
     await succeed(`policy activate --hash ${policyHash} --reason approved`);
     await succeed('sign orders/jwt --as orders');
-    expect((await succeed('workload remove orders')).err).toContain('keeps its access until');
+    expect((await succeed('workload remove orders')).out).toContain('rules to remove');
+    await refuse('sign orders/jwt --as orders', 'CREDENTIAL_FROZEN');
   });
 
   it("`workload remove` proposes the removal of a key's last typed rule, and no other change", async () => {

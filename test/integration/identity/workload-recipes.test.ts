@@ -53,7 +53,7 @@ it('a workload with a certificate signs once it is added, and is denied once it 
   expect(guide.left()).toEqual([]);
   await open('remove-access').follow('A workload');
   const { printed } = await guide.run('lastmile sign orders/jwt README.md --as orders');
-  expect(printed).toContain('POLICY_DENIED');
+  expect(printed).toContain('CREDENTIAL_FROZEN');
 });
 
 describe('a workload with a JWT', () => {

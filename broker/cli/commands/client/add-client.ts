@@ -22,23 +22,25 @@ import { gainsField } from '../../shared/policy-gains.ts';
 import { writeFiles } from '../../shared/write-files.ts';
 import { withAdministrator } from '../ca/authority/ca-connection.ts';
 import { isIdentityFrozen } from '../ca/authority/eligibility.ts';
-import { clientIdentityFiles, readCertificate, spiffeIdIn } from '../ca/authority/identity-files.ts';
+import { identityFiles, openTrustedCa, readCertificate, spiffeIdIn } from '../ca/authority/identity-files.ts';
 import { caFiles } from '../ca/authority/own-ca.ts';
 import { proposalText } from '../policy/proposal.ts';
 import {
   bundleField,
+  type ClientPast,
   fileStep,
   findProfile,
   givenBundle,
   operatorProfile,
   planClientFiles,
   profileIdentity,
+  readClientPast,
   reportedFile,
   withoutPrivateKeys,
 } from '../workload/client-files.ts';
 import { clientAddresses, operatorSettings } from '../workload/connection-settings.ts';
 import { type ClientFlags, DRY_RUN_TEXT } from '../workload/flags.ts';
-import { readableFreezes, refuseFrozenKey, suppliedKey } from '../workload/frozen-key.ts';
+import { refuseFrozenKey, suppliedKey } from '../workload/frozen-key.ts';
 import { type Instance, openInstance, type PolicyChange, planPolicy } from '../workload/instance.ts';
 import { type GivenKey, readGivenKey } from './approver-key-file.ts';
 import { type Addition, planEnrolment } from './enrolment.ts';
@@ -86,23 +88,24 @@ async function addPlannedClient(
   const additions = [grant?.additions, enrolment?.additions].filter((some) => some !== undefined);
   const change = additions.length > 0 ? await planAdditions(instance, additions.flat()) : undefined;
   const addresses = clientAddresses(context, instance, operatorProfile(context, instance, flags), flags);
+  const past = await readClientPast(instance, name, spiffeId);
   const files = needsFiles
-    ? await planClientFiles(context, instance, name, spiffeId, flags, undefined, addresses)
+    ? await planClientFiles(context, instance, { ...past, name, spiffeId }, flags, undefined, addresses)
     : undefined;
   const { profile, certificate } = files ?? {};
   const otherRoles = roles.filter((one) => one !== role);
   const gains = change?.gains;
   const plan = fields([
     ['identity', spiffeId],
-    ['certificate', fileStep(certificate)],
-    ['profile', fileStep(profile)],
+    ['certificate', fileStep(certificate, past.removed)],
+    ['profile', fileStep(profile, past.removed)],
     ['role', grant?.plan],
     ['other roles', otherRoles.join(', ') || undefined],
     ['approver', enrolment?.plan],
     ...gainsFields(gains),
   ]);
   await say(plan);
-  await warnIfFrozen(instance, spiffeId);
+  warnIfFrozen(context, past, spiffeId);
   const manualStep = grant?.manualStep;
   const result = {
     name,
@@ -163,8 +166,7 @@ function reasonFor(spiffeId: string, { role, group = [] }: ClientFlags): string 
   return `add ${spiffeId} to ${places.join(' and ')}`;
 }
 
-async function warnIfFrozen({ context, client }: Instance, spiffeId: string): Promise<void> {
-  const freezes = await readableFreezes(context, () => client.admin('ListFreezes', {}), spiffeId);
+function warnIfFrozen(context: CliContext, { freezes }: ClientPast, spiffeId: string): void {
   if (!isIdentityFrozen(freezes, spiffeId)) return;
   context.warn?.(
     `${spiffeId} is frozen. Unfreezing it also readmits its earlier certificates, so give a different person another name`,
@@ -290,8 +292,9 @@ async function addBootstrapClient(
   if (oldKey) await refuseFrozenKey(context, listFreezes, oldKey);
   const profile = at(`${name}.json`);
   const trustBundle = localBundle(context, flags, directory, settings.trustBundle);
+  const ca = await openTrustedCa(context, flags, join(directory, BOOTSTRAP_BUNDLE));
   await writeFiles([
-    ...(await clientIdentityFiles(context, flags, join(directory, BOOTSTRAP_BUNDLE), paths, spiffeId)),
+    ...(await identityFiles(ca, paths, spiffeId)),
     [profile, json({ ...settings, trustBundle, ...paths })],
   ]);
   return { ...paths, profile };

@@ -71,7 +71,9 @@ export async function replaceCutOffs(
 ): Promise<Lifted['log']> {
   const subject = cutOffSubject(next);
   const { log } = await client.admin('Freeze', { kind: CUT_OFF, subject, reason });
-  const replaced = existing.filter((one) => one.time <= next.time && cutOffSubject(one) !== subject);
+  const replaced = existing.filter(
+    (one) => !one.isRemoval && one.time <= next.time && cutOffSubject(one) !== subject,
+  );
   await liftAll(client, replaced, reason);
   return log;
 }
@@ -88,9 +90,13 @@ async function liftAll(client: Client, cutOffs: readonly CutOff[], reason: strin
 async function findCutOffs(client: Client, name: string) {
   const [workload = ''] = name.split('@');
   const { freezes } = await client.admin('ListFreezes', {});
-  const existing = cutOffsIn(freezes, workload).filter(
+  const named = cutOffsIn(freezes, workload).filter(
     (one) => name === workload || name === cutOffSubject(one),
   );
+  // If there are only removals, the broker says why they stay.
+  const existing = named.every(({ isRemoval }) => isRemoval)
+    ? named
+    : named.filter(({ isRemoval }) => !isRemoval);
   const latest = existing.toSorted((one, other) => one.time.localeCompare(other.time)).at(-1);
   if (latest === undefined) {
     throw new CliError(EXIT.failed, `${printable(name)} has no cut-off`, {
@@ -114,6 +120,7 @@ export async function admitKeys(
   reason: string,
 ): Promise<Lifted> {
   const { freezes, existing, latest } = await findCutOffs(client, name);
+  if (latest.isRemoval) throw new CliError(EXIT.failed, `${cutOffText(latest)}, and no key can be admitted`);
   const { seen, gaps } = await search(latest.workload, latest.time);
   requireNewKeys(seen, { ...latest, admitted: keys });
 
@@ -131,7 +138,12 @@ export async function admitKeys(
   return { kind: CUT_OFF, subject: name, log, warnings, cutOff };
 }
 
-export function cutOffText({ workload, time, admitted }: CutOff): string {
+export function cutOffText({ workload, time, admitted, isRemoval }: CutOff): string {
+  if (isRemoval) {
+    return printable(
+      `${workload} was removed at ${time}: its earlier certificates from Lastmile's CAs are refused permanently`,
+    );
+  }
   const except = admitted.length === 0 ? '' : `, except certificates for the keys ${admitted.join(', ')}`;
   return printable(`certificates and JWTs of ${workload} dated ${time} or earlier are refused${except}`);
 }

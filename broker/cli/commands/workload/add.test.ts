@@ -5,6 +5,7 @@ import { afterAll, beforeEach, expect, it, onTestFinished } from 'vitest';
 import { CommandLine } from '../../../../test/fakes/commands/command-line.ts';
 import { SvidIssuer } from '../../../../test/fakes/identity/svid-files.ts';
 import { SMALLEST_CONFIG } from '../../../../test/fakes/instance/smallest-config.ts';
+import { cutOffSubject } from '../../../state/cut-offs.ts';
 
 const cli = await CommandLine.start();
 afterAll(() => cli.stop());
@@ -249,11 +250,16 @@ it('reports a change for a new key, rule or profile, and none otherwise', async 
   expect(await changed()).toBe(true);
 });
 
-it('removal reports a change only while the workload has a rule', async () => {
+it('removal reports a change only while the workload has a rule, or certificates that have not ended', async () => {
+  const workload = 'spiffe://example.org/ns/payments/sa/api';
+  const subject = cutOffSubject({ workload, time: new Date().toISOString(), admitted: [], isRemoval: true });
+  onTestFinished(() => cli.answers('ListFreezes', {}));
   const changed = async () =>
     JSON.parse((await run('workload remove payments --dry-run --json')).out).changed;
+  expect(await changed()).toBe(true);
+  cli.answers('ListFreezes', { freezes: [{ kind: 'cut-off', subject }] });
   expect(await changed()).toBe(false);
-  activate({ ...RULE, id: 'workload.payments.a.b' });
+  activate({ ...RULE, id: 'workload.payments.a.b', workloads: [workload] });
   expect(await changed()).toBe(true);
 });
 

@@ -18,7 +18,7 @@ import { fields } from '../../shared/output.ts';
 import { gainsField } from '../../shared/policy-gains.ts';
 import { createKeyIfAbsent } from '../keys/create-if-absent.ts';
 import { proposalText } from '../policy/proposal.ts';
-import { fileStep, findProfile, planWorkloadFiles, profileIdentity } from './client-files.ts';
+import { fileStep, findProfile, planWorkloadFiles, profileIdentity, readClientPast } from './client-files.ts';
 import { allowingRules, allowingText, refuseCoveredRequest } from './covering-rules.ts';
 import { type AddFlags, DRY_RUN_TEXT } from './flags.ts';
 import {
@@ -56,7 +56,9 @@ export async function addWorkload(
   const isPool = flags.allow.includes('claim-key');
   const pattern = isPool ? `${key}/*` : key;
   const given = jwt?.terms ?? (flags.spiffeId ? { workloads: [flags.spiffeId] } : undefined);
-  const caller = callerTerms(instance, name, given);
+  const defaultId = `spiffe://${config.trustDomain}/workload/${name}`;
+  const past = await readClientPast(instance, name, flags.spiffeId ?? defaultId);
+  const caller = callerTerms(instance, { name, defaultId, isRemoved: past.removed.length > 0 }, given);
   const [spiffeId = ''] = caller.workloads;
   const { rule, besideQuorum, added, isEdited, edit } = planRules({
     instance,
@@ -91,16 +93,17 @@ export async function addWorkload(
     );
   const newKey = isPool ? undefined : await planKey(client, flags, purpose, change, added);
   const coveredBy = allowingRules(change.loaded, { ...request, operations: [...new Set(flags.allow)] });
-  const files = await planWorkloadFiles(context, instance, name, spiffeId, flags, jwt);
+  const files = await planWorkloadFiles(context, instance, { ...past, name, spiffeId }, flags, jwt);
   const { profile, certificate } = files;
   const configChanges = jwt?.changes ?? [];
 
   const ruleStep = isEdited ? policyStep(instance) : 'keep';
+  const rulesText = formatYaml([rule, ...besideQuorum]);
   const plan = fields([
     ['identity', spiffeId],
     ['JWT audience', jwt?.audience],
-    ['certificate', fileStep(certificate)],
-    ['profile', fileStep(profile)],
+    ['certificate', fileStep(certificate, past.removed)],
+    ['profile', fileStep(profile, past.removed)],
     isPool
       ? [
           'key pool',
@@ -108,15 +111,7 @@ export async function addWorkload(
         ]
       : ['key', newKey ? `create ${key} (${purpose}, ${newKey.algorithms[0]})` : `keep ${key}`],
     ['configuration', configChanges[0] && [configHeading(instance), ...configChanges]],
-    [
-      'rule',
-      [
-        ruleStep,
-        ...formatYaml([rule, ...besideQuorum])
-          .trimEnd()
-          .split('\n'),
-      ],
-    ],
+    ['rule', [ruleStep, ...rulesText.trimEnd().split('\n')]],
     ['also covered', coveredBy.map(allowingText)],
     gainsField(change.gains),
   ]);
@@ -197,12 +192,15 @@ function checkedPurpose({ key, allow, algorithm }: AddFlags): KeyPurpose {
 }
 
 /** A name has one identity. Without identity options, a further rule repeats the terms of the workload's first. */
-function callerTerms(instance: Instance, name: string, given: CallerTerms | undefined): CallerTerms {
+function callerTerms(
+  instance: Instance,
+  { name, defaultId, isRemoved }: { name: string; defaultId: string; isRemoved: boolean },
+  given: CallerTerms | undefined,
+): CallerTerms {
   const first = instance.rules.find(({ id, effect }) => id.startsWith(rulePrefix(name)) && effect !== 'deny');
   const inFiles = profileIdentity(instance, name);
-  const { workloads, evidence, proof, when } = given ??
-    first ?? { workloads: [inFiles || `spiffe://${instance.config.trustDomain}/workload/${name}`] };
-  const taken = [first?.workloads, inFiles === undefined ? undefined : [inFiles]].find(
+  const { workloads, evidence, proof, when } = given ?? first ?? { workloads: [inFiles || defaultId] };
+  const taken = [first?.workloads, inFiles === undefined || isRemoved ? undefined : [inFiles]].find(
     (ids) => ids && !isDeepStrictEqual(ids, workloads),
   );
   if (taken)

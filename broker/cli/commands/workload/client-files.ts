@@ -1,4 +1,4 @@
-/** Plans a client's profile and certificate. Existing files are never replaced. */
+/** Plans a client's profile and certificate. Only the files of a removed workload are ever replaced. */
 
 import { existsSync } from 'node:fs';
 import { join, resolve } from 'node:path';
@@ -24,13 +24,15 @@ import type { CliContext } from '../../shared/context.ts';
 import { json } from '../../shared/output.ts';
 import { type Profile, requireProfileField, validateClientProfile } from '../../shared/profile.ts';
 import { type Files, writeFiles } from '../../shared/write-files.ts';
-import { clientIdentityFiles, readCertificate, spiffeIdIn } from '../ca/authority/identity-files.ts';
-import { parsed } from '../ca/authority/own-ca.ts';
+import { awaitEarliestStart, type Eligibility } from '../ca/authority/eligibility.ts';
+import { openTrustedCa, readCertificate, spiffeIdIn } from '../ca/authority/identity-files.ts';
+import { type OwnCa, parsed } from '../ca/authority/own-ca.ts';
 import { type Addresses, configuredSettings, isLocal } from './connection-settings.ts';
 import type { AddFlags, FileFlags } from './flags.ts';
-import { refuseFrozenKey, type SuppliedKey, suppliedKey } from './frozen-key.ts';
+import { readableFreezes, refuseFrozenKey, suppliedKey } from './frozen-key.ts';
 import type { Instance } from './instance.ts';
 import { podFiles, podSteps, serviceAddress } from './pod-files.ts';
+import { planDiscard, removedFiles } from './removed-files.ts';
 
 interface ClientFiles {
   readonly profile: string;
@@ -42,14 +44,37 @@ interface ClientFiles {
   create(): Promise<unknown>;
 }
 
+/** What earlier commands have left for a name. */
+export interface ClientPast {
+  readonly freezes: Eligibility['freezes'];
+  /** The files of a removed workload, which count as absent. */
+  readonly removed: readonly string[];
+}
+
+type Client = ClientPast & Readonly<Record<'name' | 'spiffeId', string>>;
 type InstanceDirectory = { readonly config: { readonly directory: string } };
 
 const clientFile = ({ config }: InstanceDirectory, name: string): string =>
   join(config.directory, 'client', name);
 
 /** Describes a file's step in a plan. */
-export const fileStep = (file: string | undefined): string | undefined =>
-  file && `${existsSync(file) ? 'keep' : 'create'} ${file}`;
+export function fileStep(file: string | undefined, removed: readonly string[] = []): string | undefined {
+  if (file === undefined) return undefined;
+  if (removed.includes(file)) return `replace ${file}`;
+  return `${existsSync(file) ? 'keep' : 'create'} ${file}`;
+}
+
+/** @param spiffeId the ID that the name has if its files do not say */
+export async function readClientPast(
+  instance: Instance,
+  name: string,
+  spiffeId: string,
+): Promise<ClientPast> {
+  const { context, client } = instance;
+  const freezes = await readableFreezes(context, () => client.admin('ListFreezes', {}), name);
+  const profile = findProfile(instance, name);
+  return { freezes, removed: removedFiles(instance, freezes, { name, spiffeId, profile }) };
+}
 
 /** Returns a profile's file for a report, or undefined if the profile has PEM text or may have a secret in its place. */
 export function reportedFile(source: string | undefined): string | undefined {
@@ -115,15 +140,16 @@ export function operatorProfile(context: CliContext, instance: Instance, flags: 
 export async function planWorkloadFiles(
   context: CliContext,
   instance: Instance,
-  name: string,
-  spiffeId: string,
+  client: Client,
   flags: AddFlags,
   jwt: { readonly profile: object; readonly audience: string } | undefined,
 ): Promise<ClientFiles> {
   const { overlay, config } = instance;
+  const { name, spiffeId, removed } = client;
   if (overlay === undefined || jwt === undefined || flags.kubernetes === undefined) {
-    const external = jwt?.profile ?? (flags.spiffeId ? { workloadApi: true } : undefined);
-    return planClientFiles(context, instance, name, spiffeId, flags, external);
+    const hadCertificate = removed.length > 0 && profileIdentity(instance, name) === spiffeId;
+    const external = jwt?.profile ?? (flags.spiffeId && !hadCertificate ? { workloadApi: true } : undefined);
+    return planClientFiles(context, instance, client, flags, external);
   }
   const operator = operatorProfile(context, instance, flags);
   const target = flags.target ?? serviceAddress(overlay);
@@ -140,7 +166,7 @@ export async function planWorkloadFiles(
       `SPIRE rotates its roots: keep bundle.pem in workloads/${name} current, or use --spiffe-id`,
     );
   }
-  const files = await planClientFiles(context, instance, name, spiffeId, { ...flags, target }, jwt.profile);
+  const files = await planClientFiles(context, instance, client, { ...flags, target }, jwt.profile);
   const create = (): Promise<void> => files.create().then(() => writeFiles(forPod));
   const isNew = files.isNew || forPod.some(([file]) => !existsSync(file));
   return { ...files, isNew, steps: podSteps(overlay, name), create };
@@ -153,40 +179,50 @@ export async function planWorkloadFiles(
 export async function planClientFiles(
   context: CliContext,
   instance: Instance,
-  name: string,
-  spiffeId: string,
+  client: Client,
   flags: FileFlags,
   external: object | undefined,
   addresses?: Addresses,
 ): Promise<ClientFiles> {
   const { directory } = instance.config;
+  const { name, spiffeId, freezes, removed } = client;
   const profile = clientFile(instance, `${name}.json`);
-  const existing = findProfile(instance, name);
+  const existing = removed.length > 0 ? undefined : findProfile(instance, name);
   const operator = operatorProfile(context, instance, flags);
   const brokerId = flags.brokerId ?? requireProfileField(operator, 'brokerId');
   if (spiffeId === brokerId) throw new CliError(EXIT.usage, `${spiffeId} is the broker's own identity`);
   const certificate = existing?.certificate ?? clientFile(instance, `${name}.pem`);
   const key = existing?.key ?? clientFile(instance, `${name}_key.pem`);
   const csr = flags.csr === undefined ? undefined : await readFileBytes(context, flags.csr, 65_536);
-  if (
-    csr &&
-    ((existing && !existing.certificate) || pemSourceExists(certificate)) &&
-    !certifies(certificate, csr)
-  ) {
+  const hasCertificate = removed.length === 0 && pemSourceExists(certificate);
+  if (csr && ((existing && !existing.certificate) || hasCertificate) && !certifies(certificate, csr)) {
     throw new CliError(EXIT.failed, `${name} already has a credential for another key: choose another name`);
   }
   const trustBundle = (): string => bundleSource(context, flags, operator);
-  const needsCertificate = (existing ? existing.certificate : !external) && !pemSourceExists(certificate);
-  const supplied = needsCertificate ? await suppliedKey(key, csr) : undefined;
-  if (supplied) await refuseFrozenKey(context, () => instance.client.admin('ListFreezes', {}), supplied);
+  const needsCertificate = Boolean(existing ? existing.certificate : !external) && !hasCertificate;
+  const supplied =
+    needsCertificate && (csr || removed.length === 0) ? await suppliedKey(key, csr) : undefined;
+  if (supplied) await refuseFrozenKey(context, async () => ({ freezes }), supplied);
+  const discard = await planDiscard(removed, key, supplied);
   const usesDevelopmentCa =
     addresses && !flags.caDir && !instance.remote && existsSync(join(directory, 'pki/ca.key'));
-  const issue = (): Promise<Files> =>
-    usesDevelopmentCa
-      ? developmentFiles(directory, { certificate, key }, spiffeId, supplied)
-      : clientIdentityFiles(context, flags, trustBundle(), { certificate, key }, spiffeId, csr);
-  const create = async (...others: Files): Promise<void> =>
-    writeFiles([...(needsCertificate ? await issue() : []), ...others]);
+  async function issue(): Promise<Files> {
+    const ca = usesDevelopmentCa
+      ? await developmentCa(directory)
+      : await openTrustedCa(context, flags, trustBundle());
+    const earliest = await awaitEarliestStart(freezes, spiffeId);
+    const spki = supplied?.publicKey.export({ type: 'spki', format: 'der' });
+    const issued = await ca.issue({ spiffeId, spki, earliest });
+    return [
+      ...(issued.key === undefined ? [] : [[key, issued.key] as const]),
+      [certificate, issued.certificate],
+    ];
+  }
+  async function create(...others: Files): Promise<void> {
+    const issued = needsCertificate ? await issue() : [];
+    await discard();
+    await writeFiles([...issued, ...others]);
+  }
   if (existing) {
     const listed = [existing.target, existing.control, existing.controls?.join(',')];
     if (flags.target !== undefined && !listed.includes(flags.target))
@@ -198,23 +234,27 @@ export async function planClientFiles(
         `${shownPath(key)} has no certificate: move it, or give its CSR with --csr`,
       );
     }
-    requireCreatable(existing, Boolean(needsCertificate));
+    requireCreatable(existing, needsCertificate);
     return {
       profile,
       certificate: reportedFile(existing.certificate),
-      isNew: Boolean(needsCertificate),
+      isNew: needsCertificate,
       create,
     };
   }
   if (
     instance.config.profile === 'development' &&
-    !(external ?? csr ?? flags.caDir ?? flags.target ?? pemSourceExists(certificate))
+    !(external ?? csr ?? flags.caDir ?? flags.target ?? hasCertificate)
   ) {
     return {
       profile,
       certificate: join(directory, 'pki', `${name}.crt`),
       isNew: true,
-      create: () => addClientTo({ directory, name, spiffeId }),
+      async create() {
+        const earliest = await awaitEarliestStart(freezes, spiffeId);
+        await discard();
+        await addClientTo({ directory, name, spiffeId, earliest });
+      },
     };
   }
 
@@ -256,22 +296,17 @@ function requireCreatable(profile: Profile, needsCertificate: boolean): void {
   }
 }
 
-async function developmentFiles(
-  directory: string,
-  paths: Record<'certificate' | 'key', string>,
-  spiffeId: string,
-  supplied: SuppliedKey | undefined,
-): Promise<Files> {
-  const now = Date.now();
-  const authority = await requireAuthority(directory, now);
+async function developmentCa(directory: string): Promise<Pick<OwnCa, 'issue'>> {
+  const authority = await requireAuthority(directory, Date.now());
   const { certifyKey, issueX509Svid } = await import('../../../server/ca/pki.ts');
-  const spki = supplied?.publicKey.export({ type: 'spki', format: 'der' });
-  if (spki) return [[paths.certificate, await certifyKey(authority, { spiffeId }, spki, now)]];
-  const { keyPem, certificatePem } = await issueX509Svid(authority, { spiffeId }, now);
-  return [
-    [paths.key, keyPem],
-    [paths.certificate, certificatePem],
-  ];
+  return {
+    async issue({ spiffeId, spki, earliest }) {
+      const request = { spiffeId, earliest };
+      if (spki) return { certificate: await certifyKey(authority, request, spki, Date.now()) };
+      const { keyPem, certificatePem } = await issueX509Svid(authority, request, Date.now());
+      return { certificate: certificatePem, key: keyPem };
+    },
+  };
 }
 
 export function certifies(certificate: string, csr: Buffer): boolean {

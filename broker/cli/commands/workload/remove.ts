@@ -1,4 +1,4 @@
-/** Implements `lastmile workload remove`. */
+/** Implements `lastmile workload remove`. Like a freeze, the end of its certificates comes first and waits for no vote. */
 
 import { compileLoadedPolicy } from '../../../../policy/decide/compile.ts';
 import { withoutAlternatives } from '../../../../policy/rule/alternatives.ts';
@@ -14,9 +14,11 @@ import { fields } from '../../shared/output.ts';
 import { gainsField } from '../../shared/policy-gains.ts';
 import { isSelfRenewing } from '../ca/authority/self-renewing.ts';
 import { type Proposal, proposalText } from '../policy/proposal.ts';
-import { profileIdentity } from './client-files.ts';
+import { findProfile, profileIdentity } from './client-files.ts';
+import { otherHolders, planCutOff } from './end-certificates.ts';
 import type { RemoveFlags } from './flags.ts';
 import { type Instance, openInstance, planPolicy, rulePrefix } from './instance.ts';
+import { ownCertificate } from './removed-files.ts';
 import { planRenewal } from './renewal-setting.ts';
 
 export async function removeWorkload(
@@ -39,28 +41,44 @@ export async function removeWorkload(
     .ownRules(spiffeId, { now: 0, clockDoubtMs: 0, evidence: [] })
     .map(({ id }) => id);
   const { dryRun = false } = flags;
+  const departure = { name, spiffeId, hasOwnRules: own.length > 0, hasOtherRules: remainingRules.length > 0 };
+  const sharedWith = otherHolders(instance, departure);
+  const isSole = sharedWith.length === 0;
+  const endCertificates = isSole ? await planCutOff(instance, departure) : undefined;
+  if (!dryRun) await endCertificates?.();
   const proposal = dryRun ? undefined : await change.apply(`remove the workload ${name}`);
   const { steps } = instance;
   const isPending = proposal !== undefined || steps.size > 0;
-  const renews = isSelfRenewing(instance.config, spiffeId);
-  // Ending the renewal takes effect at once, so it must not precede the approval of a proposal.
-  if (renews && !dryRun && !proposal) await endRenewal(instance, spiffeId);
+  const renews = isSole && isSelfRenewing(instance.config, spiffeId);
+  if (renews && !dryRun) await endRenewal(instance, spiffeId);
   const { gains } = change;
   const text = fields([
     ['identity', spiffeId],
     [dryRun || isPending ? 'rules to remove' : 'removed rules', rules.join(', ') || 'none'],
     gainsField(gains),
-    ['renewal', renewalText(renews, proposal)],
-    ['kept', `its keys and credentials; if you add ${name} again, its old credentials work again`],
+    ['certificates', endCertificates && "end permanently, if Lastmile's CAs issued them"],
+    ['renewal', renews ? 'turn off' : undefined],
+    [
+      'kept',
+      isSole
+        ? 'its keys'
+        : `its keys and certificates, because its ID is shared with ${sharedWith.join(', ')}`,
+    ],
   ]);
-  const changed = rules.length > 0 || renews;
-  const freeze = `to block it now, run ${lastmile`freeze workload ${spiffeId} --reason removed`}`;
+  const endsCertificates = endCertificates !== undefined;
+  const changed = rules.length > 0 || renews || endsCertificates;
+  const isBlocked = isSole && ownCertificate(findProfile(instance, name)?.certificate) !== undefined;
+  const freeze = isBlocked
+    ? ''
+    : `; to block it now, run ${lastmile`freeze workload ${spiffeId} --reason removed`}`;
   return {
     json: {
       name,
       spiffeId,
       rules,
       remainingRules,
+      endsCertificates,
+      sharedWith,
       gains,
       changed,
       dryRun,
@@ -70,9 +88,11 @@ export async function removeWorkload(
     text: () => text + pendingText(proposal, steps),
     verdict() {
       if (remainingRules.length > 0) {
-        context.warn?.(`other rules still grant ${name} access: ${remainingRules.join(', ')}; ${freeze}`);
+        context.warn?.(`other rules still grant ${name} access: ${remainingRules.join(', ')}${freeze}`);
       }
-      if (isPending) context.warn?.(`${name} keeps its access until ${pendingEvent(proposal)}; ${freeze}`);
+      if (isPending && !isBlocked) {
+        context.warn?.(`${name} keeps its access until ${pendingEvent(proposal)}${freeze}`);
+      }
       requireDelivered(instance, steps);
     },
   };
@@ -82,17 +102,12 @@ async function endRenewal(instance: Instance, spiffeId: string): Promise<void> {
   try {
     await (await planRenewal(instance, [spiffeId], 'off')).apply();
   } catch (cause) {
-    const problem = `the policy was edited, but \`renewal.workloads\` still lists ${spiffeId}`;
+    const problem = `its certificates have ended, but \`renewal.workloads\` still lists ${spiffeId}`;
     throw new CliError(EXIT.failed, `${problem}: ${messageOf(cause)}`, {
       advice: `fix that, and run ${lastmile`ca auto-renew ${spiffeId} --off`}`,
       cause,
     });
   }
-}
-
-function renewalText(renews: boolean, proposal: Proposal | undefined): string | undefined {
-  if (!renews) return undefined;
-  return proposal ? 'to turn it off, repeat this command after the activation' : 'turn off';
 }
 
 function pendingEvent(proposal: Proposal | undefined): string {

@@ -46,15 +46,8 @@ export async function identityFiles(
   return [...(key === undefined ? [] : [[paths.key, key] as const]), [paths.certificate, certificate]];
 }
 
-/** Like `identityFiles`, with a CA that must be in `bundle`. With a CSR, returns only the certificate. */
-export async function clientIdentityFiles(
-  context: CliContext,
-  flags: CaFlags,
-  bundle: string,
-  paths: Paths,
-  spiffeId: string,
-  csr?: Buffer,
-): Promise<Files> {
+/** @throws CliError if `bundle` does not contain the CA */
+export async function openTrustedCa(context: CliContext, flags: CaFlags, bundle: string): Promise<OwnCa> {
   const ca = await openCa(context, flags);
   if (!readPemSourceSync(bundle).replace(/\s/g, '').includes(ca.certificate.replace(/\s/g, ''))) {
     throw new CliError(
@@ -62,6 +55,5 @@ export async function clientIdentityFiles(
       `${shownPath(bundle)} does not contain this CA: select the right one with --ca-dir`,
     );
   }
-  if (csr) return [[paths.certificate, (await ca.issue({ spiffeId, csr })).certificate]];
-  return identityFiles(ca, paths, spiffeId);
+  return ca;
 }
