@@ -1,6 +1,7 @@
 import { readFile, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { expect, it, onTestFinished } from 'vitest';
+import { parse } from 'yaml';
 import { Guide } from '../../fakes/commands/guide.ts';
 import { startInstance } from '../../fakes/instance/instance.ts';
 
@@ -19,7 +20,8 @@ it("the approvals guide's recipe leads from a request, through two votes, to a s
   await writeFile(join(directory, 'payment.txt'), 'Pay 25000 EUR');
   const guide = new Guide('docs/guides/approvals.md', reader).only(RECIPE);
 
-  expect(await readFile(join(directory, 'policy.yaml'), 'utf8')).toContain(guide.take(RECIPE));
+  const { rules } = parse(await readFile(join(directory, 'policy.yaml'), 'utf8'));
+  expect(rules.at(-1)).toMatchObject(parse(guide.take(RECIPE)));
   const id = /approvals show (\w+)/.exec(await guide.next(RECIPE))?.[1];
   // The test has no terminal at which to confirm.
   await guide.next(RECIPE, { 'approve ID': `approve ${id} --yes` });

@@ -3,6 +3,7 @@
 import { readFileSync, symlinkSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { afterAll, beforeAll, expect, it } from 'vitest';
+import { parse } from 'yaml';
 import { expectRefusals } from '../../fakes/commands/forgeries.ts';
 import { Guide } from '../../fakes/commands/guide.ts';
 import { type RunningInstance, startInstance } from '../../fakes/instance/instance.ts';
@@ -60,13 +61,13 @@ it("the first-policy tutorial writes the README's rule, and each of its terms re
   await guide.follow('1.');
   await guide.follow('2.');
   const [, rule] = /^```yaml\n(.*?)```$/ms.exec(readFileSync(join(ROOT, 'README.md'), 'utf8'));
-  expect(readFileSync(join(cwd, '.lastmile/policy.yaml'), 'utf8')).toContain(rule);
+  expect(parse(readFileSync(join(cwd, '.lastmile/policy.yaml'), 'utf8')).rules.slice(-1)).toEqual(parse(rule));
 
   await guide.follow('3.');
   // The README says what these two refusals name.
   expect(await guide.next('4.')).toMatch(/APPROVAL_REQUIRED(?=.*security)(?=.*engineering)/);
   await guide.follow('4.');
-  expect(await guide.follow('5.')).toMatch(/RATE_LIMITED.*release-signing.*Europe\/Berlin/);
+  expect(await guide.follow('5.')).toMatch(/RATE_LIMITED.*release\.app.*Europe\/Berlin/);
   await guide.follow('6.');
   await guide.follow('7.', anyLeaf(84, 82, 80, 75));
   expect(guide.left()).toEqual([]);
