@@ -61,7 +61,9 @@ it("the first-policy tutorial writes the README's rule, and each of its terms re
   await guide.follow('1.');
   await guide.follow('2.');
   const [, rule] = /^```yaml\n(.*?)```$/ms.exec(readFileSync(join(ROOT, 'README.md'), 'utf8'));
-  expect(parse(readFileSync(join(cwd, '.lastmile/policy.yaml'), 'utf8')).rules.slice(-1)).toEqual(parse(rule));
+  expect(parse(readFileSync(join(cwd, '.lastmile/policy.yaml'), 'utf8')).rules.slice(-1)).toEqual(
+    parse(rule),
+  );
 
   await guide.follow('3.');
   // The README says what these two refusals name.

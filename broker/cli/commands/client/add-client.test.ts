@@ -16,7 +16,6 @@ import { afterAll, beforeEach, describe, expect, it, onTestFinished } from 'vite
 import { stringify } from 'yaml';
 import { CommandLine } from '../../../../test/fakes/commands/command-line.ts';
 import { SMALLEST_CONFIG } from '../../../../test/fakes/instance/smallest-config.ts';
-import { policyHash } from '../../../server/policy/history.ts';
 import type { CliContext } from '../../shared/context.ts';
 import { openCa } from '../ca/authority/own-ca.ts';
 
@@ -53,7 +52,6 @@ beforeEach(() => {
   );
   activate();
   for (const method of ['ListFreezes', 'ListKeyVersions', 'DiffConfiguration']) cli.answers(method, {});
-  cli.broker.answers.set('ReloadPolicy', () => ({ policyHash: policyHash(readFileSync(at('policy.yaml'))) }));
 });
 
 it('adds a member to a role, and changes nothing when repeated', async () => {

@@ -125,7 +125,7 @@ async function addPlannedClient(
 
   await files?.create();
   await grant?.applyConfig?.();
-  const proposal = await change?.apply(reasonFor(spiffeId, flags));
+  const proposal = await change?.apply(reasonFor(spiffeId, flags), { atOnce: flags.atOnce });
   const written = files && findProfile(instance, name);
   const key = reportedFile(written?.key);
   const trustBundle = reportedFile(written?.trustBundle);

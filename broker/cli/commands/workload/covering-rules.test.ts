@@ -6,7 +6,6 @@ import { parse, stringify } from 'yaml';
 import { compilePolicy } from '../../../../policy/decide/compile.ts';
 import { CommandLine } from '../../../../test/fakes/commands/command-line.ts';
 import { SMALLEST_CONFIG } from '../../../../test/fakes/instance/smallest-config.ts';
-import { policyHash } from '../../../server/policy/history.ts';
 
 const cli = await CommandLine.start();
 afterAll(() => cli.stop());
@@ -60,7 +59,6 @@ beforeEach(() => {
     keys: [{ key: 'a/b', state: 'active', purpose: 'sign', algorithms: ['ES256'] }],
   });
   cli.answersPolicy(() => readFileSync(POLICY));
-  cli.broker.answers.set('ReloadPolicy', () => ({ policyHash: policyHash(readFileSync(POLICY)) }));
 });
 
 describe('a stricter rule that covers the request', () => {

@@ -46,6 +46,7 @@ function networkOf(text: string): string {
   return network.text;
 }
 
+const AT_ONCE = { '--at-once': 'in a cluster, also activate the change, without a staged rollout' } as const;
 export const DRY_RUN = { '--dry-run': 'print the plan and change nothing' } as const;
 export const DRY_RUN_TEXT = '\nDry run: nothing was changed.\n';
 
@@ -100,7 +101,7 @@ export const ADD_OPTIONS = {
   },
   '--issuer <url>': 'the `iss` claim of the Kubernetes cluster or self-hosted CI service',
   '--jwks-file <file>': "a new issuer's JWK Set, if the broker should not fetch it",
-  '--at-once': 'in a cluster, also activate the change, without a staged rollout',
+  ...AT_ONCE,
   ...CA_OPTIONS,
   ...DRY_RUN,
 } as const;
@@ -123,6 +124,7 @@ export const CLIENT_OPTIONS = {
   '--spiffe-id <spiffe-id>':
     "SPIFFE ID in the instance's trust domain (default with --role or --group: the path /human/NAME, or /job/NAME for backups)",
   '--csr <file>': "certify the holder's own key instead of generating one",
+  ...AT_ONCE,
   ...DRY_RUN,
   ...CA_OPTIONS,
 } as const;

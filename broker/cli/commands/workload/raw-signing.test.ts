@@ -7,7 +7,6 @@ import { readPolicyText } from '../../../../policy/load/policy-text.ts';
 import { CommandLine } from '../../../../test/fakes/commands/command-line.ts';
 import { SMALLEST_CONFIG } from '../../../../test/fakes/instance/smallest-config.ts';
 import { refusal } from '../../../../test/fakes/network/fake-broker.ts';
-import { policyHash } from '../../../server/policy/history.ts';
 
 const cli = await CommandLine.start();
 afterAll(() => cli.stop());
@@ -52,7 +51,6 @@ beforeEach(() => {
   activate(WILDCARD, MINTER);
   hasKeys({ 'a/b': { typedOnly: true } });
   cli.answersPolicy(active);
-  cli.broker.answers.set('ReloadPolicy', () => ({ policyHash: policyHash(active()) }));
 });
 
 describe("removing a key's last typed rule", () => {
