@@ -74,17 +74,7 @@ export class VoteHandler {
       const open = await this.#requireVotable(this.#options.approvals.get(id), id, by);
       if (hasAttachment(open.act.content)) requireContent(id, await awaitStore(store.attachment(id)), proof);
       const context = votes.context();
-      const rejectionReason =
-        checkApproverEligibility(person, open.quorum, votes.requesters(open), context) ??
-        checkSoleVoter(person, open.quorum, open.act, context.policy);
-      if (rejectionReason !== undefined) {
-        const shortage = votes.shortage(open);
-        throw new Failure(
-          'POLICY_DENIED',
-          `\`${person}\` ${rejectionReason}${shortage ? `; ${shortage}` : ''}`,
-          { because: 'approval-terms' },
-        );
-      }
+      this.#requireEligible(person, open);
       const { key, verification } = await votes.keyOf(person, signature, open);
       const problem =
         checkApproverKey(person, key, open.quorum, context) ??
@@ -114,6 +104,20 @@ export class VoteHandler {
         this.#pending.delete(underway);
       }
       return this.#view(id);
+    });
+  }
+
+  /** @throws Failure POLICY_DENIED if `person` may not vote on this request */
+  #requireEligible(person: string, open: OpenApproval): void {
+    const { votes } = this.#options;
+    const context = votes.context();
+    const rejectionReason =
+      checkApproverEligibility(person, open.quorum, votes.requesters(open), context) ??
+      checkSoleVoter(person, open.quorum, open.act, context.policy);
+    if (rejectionReason === undefined) return;
+    const shortage = votes.shortage(open);
+    throw new Failure('POLICY_DENIED', `\`${person}\` ${rejectionReason}${shortage ? `; ${shortage}` : ''}`, {
+      because: 'approval-terms',
     });
   }
 

@@ -4,7 +4,7 @@ import { type ASTNode, parse, serialize } from '@marcbachmann/cel-js';
 import { type Activation, compileExpression } from './expression.ts';
 import { type Path, pathOf } from './whole-reads.ts';
 
-export interface PartialFacts {
+interface PartialFacts {
   readonly activation: Activation;
   /** Gets paths such as `request.jwt.aud`. A computed index ends a path. */
   readonly isUnknown: (path: Path) => boolean;

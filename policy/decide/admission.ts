@@ -80,8 +80,9 @@ function conditionMayBe(
     if (variable === 'request') return field !== 'operation';
     if (variable === 'subject') return delegatingSubject(decisionInputs) === undefined;
     // A statement comes with one request.
-    if (variable === 'claims')
+    if (variable === 'claims') {
       return statements.some(({ issuer }) => field === undefined || field === issuer);
+    }
     return variable === 'now';
   };
   return mayBe(when, wanted, { activation, isUnknown });

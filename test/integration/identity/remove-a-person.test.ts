@@ -206,7 +206,9 @@ governance: { approvals: 2, of: security, within: 1h }
     expect(await json('client remove bob --reason left')).not.toHaveProperty('proposal');
     expect(read('policy.yaml')).not.toContain('bob');
 
-    expect((await run(`unfreeze workload ${human('robert')} --reason mine --as bob`)).code).toBe(0);
+    const unfreeze = `unfreeze workload ${human('robert')} --reason mistake`;
+    expect((await run(`${unfreeze} --as bob`)).err).toContain('ask an administrator who is not');
+    expect((await run(unfreeze)).code).toBe(0);
     expect(await remove('approver/bob')).toMatchObject(stillAdministrator);
     writeFileSync(
       join(instance.directory, 'lastmile.yaml'),
