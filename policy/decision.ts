@@ -39,6 +39,25 @@ export type FactValue =
   | { readonly [name: string]: FactValue };
 export type Facts = { readonly [name: string]: FactValue };
 
+/** A member's name or an item's index, or else all items of a list, all members of an object, or both. */
+export type ContentStep = string | { readonly items: boolean; readonly members: boolean };
+
+/** A part of typed content that a rule reads. `presence` asks only whether it is there. */
+export interface ContentRead {
+  readonly path: readonly ContentStep[];
+  readonly needs: 'value' | 'presence';
+}
+
+/** A rule for a request's workload, key, operation and algorithm, and what it reads of the content. */
+export interface ContentReader {
+  readonly rule: string;
+  readonly reads: readonly ContentRead[];
+  /** False if the rule's dates, or lists such as `jwt.audiences`, exclude the request whatever else it contains. */
+  readonly mayApply: boolean;
+  /** The limits and guards that the rule charges. */
+  readonly counters: readonly { readonly id: string }[];
+}
+
 /** The time and request details that the broker observed. They are audited, so the decision can be replayed. */
 export interface DecisionInputs extends IdentityFacts {
   /** Unix milliseconds. */
@@ -316,6 +335,8 @@ export interface PolicySet extends ApprovalPolicy {
   readonly ownership: Ownership;
   decide(query: KeyUseQuery): Decision;
   explain(query: KeyUseQuery): ExplainedDecision;
+  /** Includes deny rules, dry runs and the rules of a delegating subject. Rules without dynamic terms are omitted. */
+  contentReaders(query: KeyUseQuery): ContentReader[];
   /**
    * True if `decide` denies the request, and would allow it from an address that the rules' `networks` treat differently.
    * Limits and approvals are not considered. It evaluates nothing if no rule for the caller and key has `networks`.

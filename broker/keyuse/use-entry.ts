@@ -1,6 +1,7 @@
 /** Builds the audit entry of a key use, which `steps/conclude.ts` or `steps/refuse.ts` then appends. */
 
 import { AdapterError, type TokenAdapter } from '../../hsm-adapters/adapter.ts';
+import type { ContentRead } from '../../policy/decision.ts';
 import { encodeInputs } from '../../policy/replay/replay-inputs.ts';
 import type { Attempt, DigestedContent, EntryDraft, EntryValue } from '../audit/entry/entry.ts';
 import { denied, Failure } from '../common/errors/failure.ts';
@@ -71,6 +72,7 @@ export function permittedUseEntry(
   { permitted, reservation, attempts, input }: ReservedUse,
   generation: number,
   performed: Performed,
+  reads: readonly ContentRead[],
 ): Draft {
   const { decision, version, call } = permitted;
   const draft = baseUseEntry(permitted, generation, 'allow');
@@ -81,7 +83,7 @@ export function permittedUseEntry(
   draft.input = input;
   draft.attempts = attempts;
   const tried = permitted.triedBefore && versionsOfAttempts(permitted, attempts);
-  draft.inputs = inputsOf(permitted, reservation, tried);
+  draft.inputs = inputsOf(permitted, reservation, tried, reads);
   draft.request = call.request?.id;
   draft.repeats = call.request?.earlier?.leafIndex;
   return draft;
@@ -155,10 +157,11 @@ export function contentDigestOf({ sha256 }: DigestedContent): Buffer {
 /** Adds `raw` for an allowed raw signature, `expires` for typed content, or `compromised` for such a version. */
 export function decisionInputFields(
   use: Use & Partial<Pick<Permitted, 'version'>>,
+  reads: readonly ContentRead[],
   isRefused = false,
 ): ReturnType<typeof encodeInputs> {
   const { digest } = use.decisionInputs;
-  let inputs = encodeInputs(use.decisionInputs);
+  let inputs = encodeInputs(use.decisionInputs, reads);
   // The entry of a permitted use already has a SHA-256 in `input`.
   if (digest !== undefined && (isRefused || !digest.startsWith('sha256:'))) inputs = { ...inputs, digest };
   if (use.operation === 'sign' && use.version?.rawSigning === true) return { ...inputs, raw: true };
@@ -185,15 +188,16 @@ function inputsOf(
   permitted: Permitted,
   reservation: UseReservation,
   tried: readonly number[] | undefined,
+  reads: readonly ContentRead[],
 ): NonNullable<EntryDraft['inputs']> {
   const { observed } = reservation;
   const rules = reservation.allowance?.rules;
   const costs = costFields(permitted, reservation, tried);
   if (costs === undefined && observed.length === 0 && rules === undefined) {
-    return decisionInputFields(permitted);
+    return decisionInputFields(permitted, reads);
   }
   const all = {
-    ...decisionInputFields(permitted),
+    ...decisionInputFields(permitted, reads),
     ...costs,
     ...(rules === undefined ? {} : { rules }),
     ...observedFields(observed),
@@ -248,7 +252,7 @@ function withRoomFor(
 ): NonNullable<EntryDraft['inputs']> {
   const { decisionInputs } = permitted;
   const least = {
-    ...decisionInputFields({ ...permitted, decisionInputs: { ...decisionInputs, typed: undefined } }),
+    ...decisionInputFields({ ...permitted, decisionInputs: { ...decisionInputs, typed: undefined } }, []),
     ...costs,
   };
   if (fits(least)) return least;

@@ -29,7 +29,7 @@ const MAX_COMPREHENSION_DEPTH = 2;
 const MAX_COST = 2_000_000;
 const MAX_PATTERN_LENGTH = 512;
 
-const COMPREHENSIONS: ReadonlySet<string> = new Set(['all', 'exists', 'exists_one', 'map', 'filter']);
+export const COMPREHENSIONS: ReadonlySet<string> = new Set(['all', 'exists', 'exists_one', 'map', 'filter']);
 /** Cost of each function in steps. Functions that scan a string are priced for the longest allowed string. */
 const FUNCTIONS: ReadonlyMap<string, number> = new Map([
   ...['has', 'bool', 'int', 'uint', 'double', 'dyn', 'type', 'timestamp', 'duration'].map(

@@ -11,10 +11,11 @@ import {
   ParseError,
   type ParseResult,
 } from '@marcbachmann/cel-js';
-import type { KeyUseQuery } from '../decision.ts';
+import type { ContentRead, KeyUseQuery } from '../decision.ts';
 import type { Attested } from '../names/attested.ts';
 import { BoundsError, bindExpression, FactError, type Uses } from './bounds.ts';
 import { type Claims, claimsOf, hasItem, partialLists, SubjectFacts } from './claim-facts.ts';
+import { contentReads } from './content-reads.ts';
 import { checkFacts, type FactWarning } from './fact-check.ts';
 import type { FactContext, Shape } from './fact-shapes.ts';
 import { describeShape } from './fact-types.ts';
@@ -161,6 +162,11 @@ export function compileExpression(
   return { ok: true, expression: new CelExpression(text, kind, parsed, uses, reads), warnings: found };
 }
 
+/** Returns what an expression reads of `request.TYPE`. The loader must have accepted `text`. */
+export function contentReadsOf(text: string, type: string): ContentRead[] {
+  return contentReads(environment.parse(text).ast as ASTNode, type);
+}
+
 const RESULT_TYPES: { readonly [kind in ExpressionKind]: readonly string[] } = {
   condition: ['bool', 'dyn'],
   monotonic: ['int', 'dyn'],
@@ -223,7 +229,7 @@ class CelExpression implements Expression {
       beginPatternSteps();
       value = this.#run(activation);
     } catch (error) {
-      return { ok: false, message: evaluationErrorMessage(error) };
+      return { ok: false, message: evaluationErrorMessage(error, this.text) };
     } finally {
       Error.stackTraceLimit = stackTraceLimit;
     }
@@ -257,9 +263,19 @@ class CelExpression implements Expression {
   }
 }
 
-function evaluationErrorMessage(error: unknown): string {
+/** The library's messages that end in a value. */
+const QUOTING =
+  /^(No such key(?:: index out of bounds)?|bool\(\) conversion error|integer overflow)[:,] (.*)$/s;
+
+/** The message reaches audit entries, so it keeps a value only if the expression spells it out. */
+function withoutRequestValue(message: string, expression: string): string {
+  const [, problem, value = ''] = QUOTING.exec(message) ?? [];
+  return problem === undefined || expression.includes(value) ? message : problem;
+}
+
+function evaluationErrorMessage(error: unknown, expression: string): string {
   if (error instanceof EvaluationError || error instanceof CelTypeError)
-    return sanitizeMessage(error.summary);
+    return sanitizeMessage(withoutRequestValue(error.summary, expression));
   if (error instanceof FactsError || error instanceof PatternStepsError) {
     return sanitizeMessage(error.message);
   }

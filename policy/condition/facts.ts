@@ -1,7 +1,7 @@
 /** Builds the values that expressions read, as bounded copies, so that evaluation is cheap and mutates no shared data. */
 
 import { canonicalAlgorithmName } from '../../hsm-adapters/algorithms.ts';
-import type { FactValue, KeyUseQuery } from '../decision.ts';
+import type { Facts, FactValue, KeyUseQuery } from '../decision.ts';
 import { peerAddress as normalAddress } from '../names/peer-address.ts';
 import type { FactsType } from '../operations.ts';
 import { WITH_ENCRYPTION_CONTEXT } from './fact-shapes.ts';
@@ -115,6 +115,17 @@ export class ConnectionFacts {
   constructor(peerAddress: string) {
     // Older audit entries and test cases may spell the address differently.
     this.peerAddress = normalAddress(boundedText(peerAddress)) ?? peerAddress;
+  }
+}
+
+/** False if the facts exceed a bound, so that every expression that reads any of them fails. */
+export function areReadable(facts: Facts): boolean {
+  try {
+    new FactsCopy().map(facts, 0);
+    return true;
+  } catch (error) {
+    if (error instanceof FactsError) return false;
+    throw error;
   }
 }
 

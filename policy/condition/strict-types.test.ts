@@ -173,7 +173,7 @@ describe('a rule that compares a claim of the wrong type', () => {
       decision: 'allow',
       rule: 'mints',
       performed: 'yes',
-      inputs: encodeInputs(decisionInputs),
+      inputs: encodeInputs(decisionInputs, [{ path: ['role'], needs: 'value' }]),
     };
     simulation.add({
       v: 1,

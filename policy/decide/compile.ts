@@ -5,6 +5,7 @@ import { canonicalAlgorithmName, isRsaEncryption } from '../../hsm-adapters/algo
 import type {
   Budget,
   CertificateProfile,
+  ContentReader,
   Decision,
   ExplainedDecision,
   IdentityInputs,
@@ -43,6 +44,7 @@ import {
   verdictOf,
   withOverride,
 } from './compiled-rule.ts';
+import { contentReadersOf } from './content-readers.ts';
 import { combineDecisions, subjectQuery } from './delegation.ts';
 import { ownershipOf } from './ownership.ts';
 import { Peers } from './peers.ts';
@@ -290,10 +292,18 @@ class CompiledPolicy implements PolicySet {
 
   isDeniedOnlyByAddress(query: KeyUseQuery): boolean {
     if (this.#table.withNetworks.size === 0) return false;
-    const subject = query.decisionInputs?.attested?.onBehalfOf?.subject;
-    const ids = subject === undefined ? [query.spiffeId] : [query.spiffeId, subject];
-    const rules = ids.flatMap((id) => this.#pair(id, query.key)?.rules ?? []);
-    return this.#otherAddresses.wouldAllow(query, rules, (moved) => this.decide(moved));
+    return this.#otherAddresses.wouldAllow(query, this.#rulesOfParties(query), (moved) => this.decide(moved));
+  }
+
+  contentReaders(query: KeyUseQuery): ContentReader[] {
+    return contentReadersOf(this.#rulesOfParties(query), new EvaluationContext(query, this.maxClockDoubtMs));
+  }
+
+  /** Returns the rules for the key of the caller, and of the subject that it acts for. */
+  #rulesOfParties({ spiffeId, key, decisionInputs }: KeyUseQuery): readonly CompiledRule[] {
+    const own = this.#pair(spiffeId, key)?.rules ?? [];
+    const subject = decisionInputs?.attested?.onBehalfOf?.subject;
+    return subject === undefined ? own : [...own, ...(this.#pair(subject, key)?.rules ?? [])];
   }
 
   admitsCaller(query: KeyUseQuery, rule: string): boolean {

@@ -7,7 +7,7 @@
 import { canonicalAlgorithmName } from '../../hsm-adapters/algorithms.ts';
 import { differsForRaw } from '../load/raw-decryption.ts';
 import { excludesContent } from '../rule/content-names.ts';
-import { isPossiblyOpen } from '../rule/windows.ts';
+import { isPossiblyOpen, type Schedule } from '../rule/windows.ts';
 import type { EvaluationContext } from '../terms/evaluation-context.ts';
 import { type CompiledRule, KNOWN_ALGORITHMS } from './compiled-rule.ts';
 
@@ -16,19 +16,27 @@ export function covers(
   { operations, algorithms, dynamic, loaded }: CompiledRule,
   context: EvaluationContext,
 ): boolean {
-  const { query, decisionInputs, maxUncertaintyMs } = context;
-  if (excludesAlgorithm(algorithms, canonicalAlgorithmName(query.algorithm))) return false;
+  const { query, decisionInputs } = context;
+  if (excludesAlgorithm(algorithms, query.algorithm)) return false;
   if (dynamic === undefined || decisionInputs === undefined) return true;
-  const dates = { ...dynamic.schedule, windows: [] };
-  const hasDates = (dates.notBefore ?? dates.notAfter) !== undefined;
-  const { now, clockDoubtMs } = decisionInputs;
-  if (hasDates && !isPossiblyOpen(dates, now, clockDoubtMs, maxUncertaintyMs)) return false;
+  if (excludesTime(dynamic.schedule, context)) return false;
   if (excludesContent(dynamic.typed, decisionInputs.typed)) return false;
   if (!operations.includes(query.operation) && differsForRaw(loaded.dynamic?.when ?? '')) return true;
   return !dynamic.isConditionFalse(context);
 }
 
-function excludesAlgorithm(algorithms: readonly string[] | undefined, algorithm: string): boolean {
+/** True if the request is certainly outside the rule's dates. */
+export function excludesTime(
+  schedule: Schedule,
+  { decisionInputs, maxUncertaintyMs }: EvaluationContext,
+): boolean {
+  if (decisionInputs === undefined || (schedule.notBefore ?? schedule.notAfter) === undefined) return false;
+  const { now, clockDoubtMs } = decisionInputs;
+  return !isPossiblyOpen({ ...schedule, windows: [] }, now, clockDoubtMs, maxUncertaintyMs);
+}
+
+export function excludesAlgorithm(algorithms: readonly string[] | undefined, requested: string): boolean {
+  const algorithm = canonicalAlgorithmName(requested);
   if (algorithms === undefined || algorithms.includes(algorithm)) return false;
   return algorithm !== '' && KNOWN_ALGORITHMS.has(algorithm);
 }

@@ -3,8 +3,8 @@
 import { isRecord } from '../../broker/common/unknown.ts';
 import type { RuleVerdict } from '../decision.ts';
 import { describeRuleDenial, type ExplainedRequest, isUnrelated, NAME_GAP, nearestFirst } from './explain.ts';
+import { explainRecorded, unjudgedRules } from './missing-content.ts';
 import { readRecordedEntry } from './recorded-entry.ts';
-import { decodeInputs } from './replay-inputs.ts';
 import type { ReplayedPolicy } from './replay-player.ts';
 
 type Entry = { readonly [name: string]: unknown };
@@ -48,20 +48,16 @@ function replay(
 ): { verdicts?: readonly RuleVerdict[]; cause?: string | undefined; gap?: string } {
   if (entry.repeats !== undefined) return { gap: `it is a retry: explain entry ${entry.repeats}` };
   if (policy === undefined) return { gap: 'the broker no longer has the policy that decided it' };
-  const inputs = isRecord(entry.inputs) ? entry.inputs : {};
   const isLookup = entry.operation === 'get-public-key';
-  // Without the typed content, the rules' other terms can still be evaluated.
-  const isTruncated = decodeInputs(inputs)?.isTruncated === true;
   const recorded = readRecordedEntry({
     ...entry,
     reason: 'POLICY_DENIED',
     ...(isLookup && { operation: 'verify' }),
-    ...(isTruncated && { inputs: { ...inputs, typed: undefined } }),
   });
   if (recorded.kind !== 'request' || recorded.request.isIncomplete)
     return { gap: `this ${entry.operation} entry has no inputs for the rules to evaluate` };
   const { query, identity, isKeyAbsent, rule } = recorded.request;
-  const { considered: verdicts, ...decision } = policy.explain(query);
+  const { considered: verdicts, ...decision } = explainRecorded(policy, recorded.request);
   const absent = 'there is no such key or key version';
   if (isLookup) {
     // Any rule for the workload and the key reveals the public key, whatever its other terms.
@@ -75,11 +71,9 @@ function replay(
     };
   }
   if (isKeyAbsent) return { verdicts, cause: absent };
-  if (isTruncated && !verdicts.every(isUnrelated))
-    return {
-      verdicts,
-      gap: 'its content was too large or too personal to log, so terms on it were not evaluated',
-    };
+  if (unjudgedRules(policy, recorded.request).length > 0) {
+    return { verdicts, gap: 'a rule reads content that the entry does not hold' };
+  }
   if (decision.effect === 'deny')
     return { verdicts, cause: identity?.attested?.onBehalfOf && decision.missing?.join('; ') };
   // Freezes are the only input of a rule that entries do not record.

@@ -52,13 +52,20 @@ export function explainText(explained: ExplainedRequest, hasAllRules = true): st
   ];
   const considered = nearestFirst(explained.considered);
   for (const verdict of considered.slice(0, SHOWN_VERDICTS)) {
-    const missing = verdict.missing.join('; ');
-    const left = missing === '' ? '' : `: ${missing}`;
-    const finding = verdict.matched ? `matches${left}` : `does not match${left}`;
     const whom = verdict.forSubject === true ? 'for the subject, ' : '';
-    lines.push(`  ${verdict.effect.padEnd(5)} ${verdict.rule}  ${whom}${finding}`);
+    lines.push(`  ${verdict.effect.padEnd(5)} ${verdict.rule}  ${whom}${findingOf(verdict)}`);
   }
   return `${lines.join('\n')}\n`;
+}
+
+/** Starts the verdict on a rule that reads content which the request's entry does not hold. */
+export const NOT_JUDGED = 'cannot be judged';
+
+function findingOf({ matched, missing }: RuleVerdict): string {
+  const terms = missing.join('; ');
+  if (terms.startsWith(NOT_JUDGED)) return terms;
+  const finding = matched ? 'matches' : 'does not match';
+  return terms === '' ? finding : `${finding}: ${terms}`;
 }
 
 function headline({ effect, rule, refusals: [first] }: ExplainedRequest): string {

@@ -7,13 +7,17 @@ import { hostOfPeer } from '../names/peer-address.ts';
 import { contextOf } from '../names/request-context.ts';
 import { OPERATIONS, type Operation, TYPED_OPERATIONS } from '../operations.ts';
 import { recordedAttested } from '../schema/identity-schema.ts';
-import { decodeInputs } from './replay-inputs.ts';
+import { WITHHELD } from './fact-encoding.ts';
+import { decodeInputs, type RecordedDecisionInputs } from './replay-inputs.ts';
 
 export interface RecordedRequest {
   readonly leaf: number;
   /** RFC 3339 in UTC, with milliseconds. */
   readonly time: string;
+  /** If `marked` is set, ask `unjudgedRules` before you trust a decision on it. */
   readonly query: KeyUseQuery;
+  /** Set if the entry lacks some or all of the typed content: the encoded facts, whose marks show what is missing. */
+  readonly marked: unknown;
   /** Set even if `query` has no `decisionInputs`. Undefined if this version cannot read the recorded form. */
   readonly identity: Pick<IdentityFacts, 'attested' | 'isProven'> | undefined;
   /** The decision of the policy that was active at the time. */
@@ -23,7 +27,7 @@ export interface RecordedRequest {
   readonly rule: string;
   /** True if the operation never reached the token, so its limit and guard reservations were released. */
   readonly isUnused: boolean;
-  /** True if the inputs to conditions were not recorded, or not in full. */
+  /** True if the inputs to conditions were not recorded. */
   readonly isIncomplete: boolean;
   /** True if replay lacks the counter that refused it: `maxDecryptions`, or a limit on `verify`, which is not audited. */
   readonly isUncounted: boolean;
@@ -88,8 +92,7 @@ function readRequest(entry: { readonly [name: string]: unknown }): RecordedEntry
     return OTHER;
   }
   const recorded = decodeInputs(entry.inputs);
-  const rebuilt = recorded === undefined ? rebuild(entry, operation, time) : undefined;
-  const seen = recorded?.isTruncated === false ? recorded.decisionInputs : rebuilt;
+  const seen = recorded === undefined ? rebuild(entry, operation, time) : withKnownFacts(recorded);
   const identity = identityIn(entry);
   const context = contextOf(entry.callerContext);
   const decisionInputs = seen &&
@@ -100,6 +103,7 @@ function readRequest(entry: { readonly [name: string]: unknown }): RecordedEntry
       leaf,
       time,
       query: { spiffeId: subject, operation, key, algorithm, decisionInputs },
+      marked: marksOf(operation, recorded),
       identity,
       effect: decision,
       isAsked:
@@ -118,6 +122,16 @@ function readRequest(entry: { readonly [name: string]: unknown }): RecordedEntry
       isTypedKey: showsTypedKey(entry),
     },
   };
+}
+
+function withKnownFacts({ decisionInputs, partial }: RecordedDecisionInputs): DecisionInputs {
+  return partial === undefined ? decisionInputs : { ...decisionInputs, typed: partial.typed };
+}
+
+/** The broker does not parse the content of a caller that has no rule, so that entry has no facts either. */
+function marksOf(operation: Operation, recorded: RecordedDecisionInputs | undefined): unknown {
+  if (!TYPED.has(operation) || recorded?.decisionInputs.typed !== undefined) return undefined;
+  return recorded?.partial?.marked ?? WITHHELD;
 }
 
 function isPolicyDecision(decision: unknown, reason: unknown): decision is 'allow' | 'deny' {

@@ -47,7 +47,6 @@ describe('decision inputs in audit entries', () => {
     const seen: DecisionInputs = { ...plain, clockDoubtMs: 250, version: 3, content: 'digest' };
     expect(decodeInputs(encodeInputs(seen))).toEqual({
       decisionInputs: { ...seen, typed: undefined },
-      isTruncated: false,
     });
   });
 
@@ -55,25 +54,25 @@ describe('decision inputs in audit entries', () => {
     await fc.assert(
       fc.property(facts, fc.constantFrom('jwt', 'x509', 'dsse'), (given, type) => {
         const seen: DecisionInputs = { ...plain, content: 'typed', typed: { type, facts: given } };
-        const inputs = encodeInputs(seen);
+        const inputs = encodeInputs(seen, [{ path: [], needs: 'value' }]);
         expect(bytesOf(inputs)).toBeLessThanOrEqual(MAX_INPUTS_BYTES);
         for (const value of everyValue(inputs)) {
           expect(['string', 'boolean', 'number']).toContain(typeof value);
           if (typeof value === 'number') expect(Number.isSafeInteger(value)).toBe(true);
         }
         const read = decodeInputs(JSON.parse(JSON.stringify(inputs)));
-        if (read?.isTruncated === false) expect(read.decisionInputs.typed).toEqual({ type, facts: given });
+        if (read?.partial === undefined) expect(read?.decisionInputs.typed).toEqual({ type, facts: given });
         else expect(read?.decisionInputs.typed).toBeUndefined();
       }),
     );
   });
 
-  test('omits oversized JWT claims entirely, and marks the inputs as truncated', () => {
-    const claims = { aud: 'https://bank.example', text: 'é'.repeat(2000) };
+  test('omits oversized registered claims entirely, and marks the inputs as truncated', () => {
+    const claims = { aud: 'https://bank.example', sub: 'é'.repeat(2000) };
     const inputs = encodeInputs({ ...plain, content: 'typed', typed: { type: 'jwt', facts: claims } });
     expect(inputs.typed).toEqual({ type: 'jwt', omitted: bytesOf(claims) });
     expect(decodeInputs(inputs)).toMatchObject({
-      isTruncated: true,
+      partial: { typed: undefined },
       decisionInputs: { typed: undefined, now: plain.now },
     });
   });
@@ -87,10 +86,10 @@ describe('decision inputs in audit entries', () => {
       version: Number.MAX_SAFE_INTEGER,
       peerAddress: 'p'.repeat(5000),
       evidence: Array.from({ length: 100 }, () => 'e'.repeat(500)),
-      typed: { type: 'dsse', facts: { text: 'x'.repeat(1500) } },
+      typed: { type: 'dsse', facts: { subject: 'x'.repeat(1500) } },
     });
     expect(bytesOf(inputs)).toBeLessThanOrEqual(MAX_INPUTS_BYTES);
-    expect(decodeInputs(inputs)?.isTruncated).toBe(false);
+    expect(decodeInputs(inputs)?.decisionInputs.typed).toBeDefined();
   });
 
   test('records an infinite clock uncertainty as infinite, and rounds a fraction of a millisecond up', () => {

@@ -7,11 +7,11 @@
  */
 
 import { isRecord } from '../../broker/common/unknown.ts';
-import type { DecisionInputs, Facts, FactValue } from '../decision.ts';
+import type { ContentRead, DecisionInputs } from '../decision.ts';
 import { CONTENTS } from '../operations.ts';
-import { PERSONAL_CLAIMS } from './personal-claims.ts';
+import type { InputValue } from './fact-encoding.ts';
+import { decodeContent, encodeContent, type RecordedContent } from './recorded-content.ts';
 
-type InputValue = string | number | boolean | readonly InputValue[] | { readonly [name: string]: InputValue };
 interface Inputs {
   readonly [name: string]: InputValue;
 }
@@ -19,21 +19,23 @@ interface Inputs {
 /** The maximum UTF-8 size of `encodeInputs`. The rest of an entry's 4 KiB is for limit charges and guards. */
 export const MAX_INPUTS_BYTES = 3072;
 
-interface RecordedDecisionInputs {
+export interface RecordedDecisionInputs {
+  /** Has `typed` only if the entry holds all of the typed facts. */
   readonly decisionInputs: DecisionInputs;
-  /** True if the typed facts were too large or personal to record. Rules that read them cannot be replayed. */
-  readonly isTruncated: boolean;
+  /** Set if the entry holds only a part of them. */
+  readonly partial?: RecordedContent;
 }
 
-const TYPES = ['jwt', 'x509', 'dsse', 'ssh'] as const;
 const MAX_EVIDENCE = 16;
 const MAX_WORD = 64;
 /** The maximum JSON size of all inputs except the typed facts or encryption context. A request never has both. */
 const FRAME_BYTES = 1536;
-const MAX_DEPTH = 32;
 
-/** @throws TypeError if the time or its uncertainty is invalid; the request then fails closed */
-export function encodeInputs(decisionInputs: DecisionInputs): Inputs {
+/**
+ * @param reads what the rules read of the typed content
+ * @throws TypeError if the time or its uncertainty is invalid; the request then fails closed
+ */
+export function encodeInputs(decisionInputs: DecisionInputs, reads: readonly ContentRead[] = []): Inputs {
   const {
     now,
     clockDoubtMs,
@@ -62,65 +64,8 @@ export function encodeInputs(decisionInputs: DecisionInputs): Inputs {
   if (version !== 0) inputs['pinned'] = version;
   if (decisionInputs.isRawMigration === true) inputs['rawCiphertext'] = true;
   if (decisionInputs.addsContext === true) inputs['addedContext'] = true;
-  if (typed !== undefined) inputs['typed'] = encodeTyped(typed);
+  if (typed !== undefined) inputs['typed'] = encodeContent(typed, reads, MAX_INPUTS_BYTES - FRAME_BYTES);
   return inputs;
-}
-
-function encodeTyped({ type, facts }: NonNullable<DecisionInputs['typed']>): InputValue {
-  const withheld = type === 'jwt' ? PERSONAL_CLAIMS.filter((name) => Object.hasOwn(facts, name)) : [];
-  const recorded =
-    withheld.length === 0
-      ? facts
-      : Object.fromEntries(Object.entries(facts).filter(([name]) => !withheld.includes(name)));
-  const encoded = encodeFact(recorded, 0);
-  const size = encoded === undefined ? 0 : jsonBytes(withheld.length === 0 ? encoded : { encoded, withheld });
-  // Record all facts or none, because a condition could decide differently on a subset.
-  return encoded === undefined || size > MAX_INPUTS_BYTES - FRAME_BYTES
-    ? { type, omitted: size }
-    : { type, facts: encoded, ...(withheld.length === 0 ? {} : { withheld }) };
-}
-
-function jsonBytes(value: InputValue): number {
-  return new TextEncoder().encode(JSON.stringify(value)).length;
-}
-
-// Prefixes the string encoding of values that an entry cannot represent. Strings that start with it are escaped.
-const MARK = '~';
-
-function encodeFact(value: FactValue, depth: number): InputValue | undefined {
-  if (depth > MAX_DEPTH) return undefined;
-  switch (typeof value) {
-    case 'string':
-      if (!value.isWellFormed()) return undefined;
-      return value.startsWith(MARK) ? `${MARK}s${value}` : value;
-    case 'bigint':
-      return `${MARK}i${value}`;
-    case 'number':
-      return `${MARK}d${Object.is(value, -0) ? '-0' : value}`;
-    case 'boolean':
-      return value;
-    case 'object': {
-      if (value === null) return `${MARK}n`;
-      if (value instanceof Date) return `${MARK}t${value.getTime()}`;
-      if (isList(value)) {
-        const items = value.map((item) => encodeFact(item, depth + 1));
-        return items.every((item) => item !== undefined) ? items : undefined;
-      }
-      const members: [string, InputValue][] = [];
-      for (const [name, member] of Object.entries(value)) {
-        const encoded = encodeFact(member, depth + 1);
-        if (encoded === undefined || !name.isWellFormed()) return undefined;
-        members.push([name, encoded]);
-      }
-      return Object.fromEntries(members);
-    }
-    default:
-      return value satisfies never;
-  }
-}
-
-function isList(value: object): value is readonly FactValue[] {
-  return Array.isArray(value);
 }
 
 /** Returns undefined unless `inputs` came from `encodeInputs`. The entry is then replayed from its other fields. */
@@ -142,8 +87,9 @@ export function decodeInputs(inputs: unknown): RecordedDecisionInputs | undefine
   ) {
     return undefined;
   }
-  const recorded = typed === undefined ? { isTruncated: false } : decodeTyped(typed);
-  if (recorded === undefined) return undefined;
+  const recorded = typed === undefined ? undefined : decodeContent(typed);
+  if (typed !== undefined && recorded === undefined) return undefined;
+  const isPartial = recorded?.marked !== undefined;
   return {
     decisionInputs: Object.freeze({
       now: at,
@@ -154,13 +100,13 @@ export function decodeInputs(inputs: unknown): RecordedDecisionInputs | undefine
       ...(inputs.rawCiphertext === true && { isRawMigration: true }),
       ...(inputs.addedContext === true && { addsContext: true }),
       ...(inputs.emergency === true && { isEmergency: true }),
-      typed: 'typed' in recorded ? recorded.typed : undefined,
+      typed: isPartial ? undefined : recorded?.typed,
       ...(encryption && { encryption }),
       evidence: Object.freeze([...evidence]),
       ...(isCount(issued) ? { svidIssuedAt: issued } : {}),
       peerAddress: peer,
     }),
-    isTruncated: recorded.isTruncated,
+    ...(isPartial && { partial: recorded }),
   };
 }
 
@@ -170,60 +116,6 @@ export function recordedEncryption(inputs: unknown): DecisionInputs['encryption'
   return isRecord(pairs) && Object.values(pairs).every((value) => typeof value === 'string')
     ? (pairs as Record<string, string>)
     : undefined;
-}
-
-function decodeTyped(
-  value: unknown,
-):
-  | { readonly isTruncated: true }
-  | { readonly isTruncated: false; readonly typed: NonNullable<DecisionInputs['typed']> }
-  | undefined {
-  if (!isRecord(value)) return undefined;
-  const type = TYPES.find((candidate) => candidate === value.type);
-  if (type === undefined) return undefined;
-  if (value.facts === undefined || value.withheld !== undefined) return { isTruncated: true };
-  const facts = decodeFact(value.facts, 0);
-  if (!isRecord(facts) || facts instanceof Date) return undefined;
-  return { isTruncated: false, typed: Object.freeze({ type, facts: facts as Facts }) };
-}
-
-/** Returns undefined unless the value came from `encodeFact`. */
-function decodeFact(value: unknown, depth: number): FactValue | undefined {
-  if (depth > MAX_DEPTH) return undefined;
-  if (typeof value === 'boolean') return value;
-  if (typeof value === 'string') return value.startsWith(MARK) ? decodeMarked(value) : value;
-  if (Array.isArray(value)) {
-    const items = value.map((item) => decodeFact(item, depth + 1));
-    return items.every((item) => item !== undefined) ? Object.freeze(items) : undefined;
-  }
-  if (!isRecord(value)) return undefined;
-  const members: [string, FactValue][] = [];
-  for (const [name, member] of Object.entries(value)) {
-    const decoded = decodeFact(member, depth + 1);
-    if (decoded === undefined) return undefined;
-    members.push([name, decoded]);
-  }
-  return Object.freeze(Object.fromEntries(members));
-}
-
-const INTEGER = /^(?:0|-?[1-9]\d{0,1000})$/;
-
-function decodeMarked(text: string): FactValue | undefined {
-  const rest = text.slice(2);
-  switch (text[1]) {
-    case 's':
-      return rest;
-    case 'i':
-      return INTEGER.test(rest) ? BigInt(rest) : undefined;
-    case 'd':
-      return rest === 'NaN' || !Number.isNaN(Number(rest)) ? Number(rest) : undefined;
-    case 'n':
-      return null;
-    case 't':
-      return rest === 'NaN' || !Number.isNaN(Number(rest)) ? new Date(Number(rest)) : undefined;
-    default:
-      return undefined;
-  }
 }
 
 function isCount(value: unknown): value is number {

@@ -15,7 +15,7 @@ import { ReplayGuards, ReplayLimits } from './replay-counters.ts';
 
 export type ReplayedPolicy = Pick<
   PolicySet,
-  'hash' | 'decide' | 'explain' | 'usableOperations' | 'takesRawSigning'
+  'hash' | 'decide' | 'explain' | 'contentReaders' | 'usableOperations' | 'takesRawSigning'
 >;
 
 export interface ReplayAssumptions {

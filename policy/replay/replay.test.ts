@@ -68,6 +68,7 @@ function costing(allowance: Partial<Allowance>, staticEffect: 'allow' | 'deny' =
         ? { effect: staticEffect, rule: '', policyHash: '' }
         : { effect: 'allow', rule: 'costs', policyHash: '', alternatives: [full] },
     explain: () => ({ effect: 'deny', rule: '', policyHash: '', considered: [] }),
+    contentReaders: () => [],
     usableOperations: () => ['sign'],
     takesRawSigning: () => true,
   };
@@ -228,7 +229,14 @@ describe('simulating a new policy against audit entries', () => {
     const report = simulate(costing({}), [truncated]);
     expect(report).toMatchObject({ requests: 0, cannotReplay: 1 });
     expect(report.unreplayed).toEqual([
-      { workload: API, key: 'payments/jwt', operation: 'sign', requests: 1, entries: [leaf] },
+      {
+        why: 'the entry lacks inputs that the rules need',
+        workload: API,
+        key: 'payments/jwt',
+        operation: 'sign',
+        requests: 1,
+        entries: [leaf],
+      },
     ]);
     // A rule without conditions does not need the missing inputs.
     expect(simulate(policy(SIGNS), [truncated])).toMatchObject({ requests: 1, stillAllowed: 1 });
@@ -323,8 +331,8 @@ describe('readRecordedEntry', () => {
       peer: '',
       typed: { type: 'jwt', omitted: 9000 },
     };
-    expect(readRecordedEntry(entry({ inputs, input: undefined }))).toMatchObject({
-      request: { isIncomplete: true, query: { decisionInputs: undefined } },
+    expect(readRecordedEntry(entry({ operation: 'sign-jwt', inputs, input: undefined }))).toMatchObject({
+      request: { marked: '~w', query: { decisionInputs: { typed: undefined } } },
     });
   });
 

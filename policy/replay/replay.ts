@@ -4,6 +4,8 @@ import type { KeyUseQuery } from '../decision.ts';
 import { BoundedMap } from '../names/bounded-map.ts';
 import { delegatingSubject } from '../names/identity-facts.ts';
 import type { Operation } from '../operations.ts';
+import { explainRecorded, type UnjudgedRule, unjudgedRules } from './missing-content.ts';
+import { NO_PRIVATE_CLAIMS } from './recorded-content.ts';
 import { RawKeys, type RecordedRequest, readRecordedEntry } from './recorded-entry.ts';
 import {
   explainDenial,
@@ -34,6 +36,7 @@ interface Unreplayed {
   readonly workload: string;
   readonly key: string;
   readonly operation: Operation;
+  readonly why: string;
   readonly requests: number;
   readonly entries: readonly number[];
 }
@@ -51,6 +54,8 @@ export interface SimulationReport {
   readonly nowAllowed: number;
   /** The number of requests whose inputs were not fully recorded. */
   readonly cannotReplay: number;
+  /** How many of `cannotReplay` depend on content, such as a JWT's claim, that an entry does not hold. */
+  readonly lackingContent: number;
   readonly firstTime: string;
   readonly lastTime: string;
   readonly flips: readonly ChangedDecision[];
@@ -61,7 +66,17 @@ export interface SimulationReport {
   readonly isGuardHistoryCut: boolean;
 }
 
-type Outcome = 'still allowed' | 'still denied' | 'now denied' | 'now allowed' | 'cannot replay';
+type Outcome =
+  'still allowed' | 'still denied' | 'now denied' | 'now allowed' | 'cannot replay' | 'lacks content';
+
+/** What an entry added to the report. An entry that counts repeated denials stands for several requests. */
+export interface Counted {
+  readonly outcome: Outcome;
+  readonly requests: number;
+}
+
+/** Adds requests to the count of one outcome. */
+type Counter = (requests: number) => Counted;
 
 interface ChangeGroup {
   readonly flip: Omit<ChangedDecision, 'requests' | 'lastTime' | 'entries'>;
@@ -83,6 +98,10 @@ const ENTRIES_PER_FLIP = 20;
 const MAX_EXPLAINED = 200;
 const MAX_GUARD_VALUES = 1_000_000;
 const REMEMBERED_REFUSALS = 10_000;
+const NO_INPUTS = 'the entry lacks inputs that the rules need';
+const ONLY_COUNTED = 'they repeated the denial in this entry, and the log has none of their claims';
+const UNCOUNTED = 'a counter that is not in the audit log refused it';
+const UNCERTAIN_COUNTER = 'it shares a limit or guard with an earlier request that cannot be judged';
 
 export class Simulation {
   readonly #player: PolicyReplayer;
@@ -94,11 +113,17 @@ export class Simulation {
     'now denied': 0,
     'now allowed': 0,
     'cannot replay': 0,
+    'lacks content': 0,
   };
   readonly #flips = new Map<string, ChangeGroup>();
-  readonly #unreplayed = new Map<string, { entries: number[]; requests: number; of: KeyUseQuery }>();
+  readonly #unreplayed = new Map<
+    string,
+    { entries: number[]; requests: number; of: Omit<Unreplayed, 'entries' | 'requests'> }
+  >();
+  /** The ids of the limits and guards that a request may have used, although it could not be judged. */
+  readonly #uncertainCounters = new Set<string>();
   /** The counting functions of recent denials by leaf index, for entries that summarize their repeats. */
-  readonly #refusals = new BoundedMap<number, (count: number) => void>(REMEMBERED_REFUSALS);
+  readonly #refusals = new BoundedMap<number, Counter>(REMEMBERED_REFUSALS);
   readonly #rawKeys = new RawKeys();
   #entries = 0;
   #byAnotherRule = 0;
@@ -113,7 +138,7 @@ export class Simulation {
   }
 
   /** @param entry a parsed audit entry; call in log order */
-  add(entry: unknown): void {
+  add(entry: unknown): Counted | undefined {
     this.#entries++;
     const recorded = readRecordedEntry(entry);
     this.#rawKeys.learn(recorded);
@@ -121,55 +146,87 @@ export class Simulation {
       case 'other':
       case 'key':
       case 'crl':
-        return;
+        return undefined;
       case 'repeats': {
         const again = recorded.first === undefined ? undefined : this.#refusals.get(recorded.first);
-        if (again === undefined) this.#counts['cannot replay'] += recorded.count;
-        else again(recorded.count);
-        return;
+        return (again ?? this.#counting('cannot replay'))(recorded.count);
       }
       case 'request':
-        this.#replay(recorded.request);
-        return;
+        return this.#replay(recorded.request);
       default:
-        recorded satisfies never;
+        return recorded satisfies never;
     }
   }
 
-  #replay(request: RecordedRequest): void {
+  #replay(request: RecordedRequest): Counted {
     if (this.#firstTime === '') this.#firstTime = request.time;
     this.#lastTime = request.time;
     const count = this.#decideAgain(request);
-    count(1);
-    if (request.effect === 'allow') return;
-    this.#refusals.set(request.leaf, count);
+    if (request.effect === 'deny') this.#refusals.set(request.leaf, this.#countingRepeats(request, count));
+    return count(1);
+  }
+
+  /** The log only counts the repeats of a denial. They take its outcome, unless that depends on their own claims. */
+  #countingRepeats(first: RecordedRequest, likeFirst: Counter): Counter {
+    if (first.query.operation !== 'sign-jwt' || first.isKeyAbsent) return likeFirst;
+    return (requests) => {
+      const unjudged = unjudgedRules(this.#player.policy, { ...first, marked: NO_PRIVATE_CLAIMS });
+      if (unjudged.length === 0) return likeFirst(requests);
+      return this.#recordUnreplayable(first, ONLY_COUNTED, 'lacks content')(requests);
+    };
+  }
+
+  /** Returns undefined if the entry has all that the policy needs to decide the request. */
+  #countIfUnknown(request: RecordedRequest): Counter | undefined {
+    const { query, identity, isIncomplete } = request;
+    const { policy } = this.#player;
+    // Without `decisionInputs` the query has no subject, so it would be decided for the actor only.
+    if (identity === undefined || (isIncomplete && delegatingSubject(identity) !== undefined)) {
+      return this.#recordUnreplayable(request, NO_INPUTS);
+    }
+    const unjudged = unjudgedRules(policy, request);
+    if (unjudged.length > 0) return this.#recordUnjudged(request, unjudged);
+    if (isIncomplete && policy.decide(query).effect === 'deny') {
+      // Conditions, windows and content constraints failed for lack of input. If they matter, the outcome is unknown.
+      const mayAllow = policy.usableOperations(query.spiffeId, query.key).includes(query.operation);
+      if (mayAllow) return this.#recordUnreplayable(request, NO_INPUTS);
+    }
+    if (request.isUncounted && policy.decide(query).effect === 'allow') {
+      return this.#recordUnreplayable(request, UNCOUNTED);
+    }
+    return undefined;
+  }
+
+  #recordUnjudged(request: RecordedRequest, unjudged: readonly UnjudgedRule[]): Counter {
+    for (const { counters, mayApply } of this.#player.policy.contentReaders(request.query)) {
+      for (const { id } of mayApply ? counters : []) this.#uncertainCounters.add(id);
+    }
+    const why = unjudged.map(({ rule, field }) => `the rule ${rule} reads ${field}`).join('; ');
+    return this.#recordUnreplayable(request, why, 'lacks content');
+  }
+
+  #hasUncertainCounter(query: KeyUseQuery): boolean {
+    if (this.#uncertainCounters.size === 0) return false;
+    const { alternatives = [] } = this.#player.policy.decide(query);
+    const counters = alternatives.flatMap(({ limits, guards }) => [...limits, ...guards]);
+    return counters.some(({ id }) => this.#uncertainCounters.has(id));
   }
 
   /** Replays the request and returns a function that adds to its outcome's count. */
-  #decideAgain(request: RecordedRequest): (requests: number) => void {
+  #decideAgain(request: RecordedRequest): Counter {
     const { query, effect } = request;
-    const { policy } = this.#player;
     if (request.isKeyAbsent) return this.#counting('still denied');
-    // Without `decisionInputs` the query has no subject, so it would be decided for the actor only.
-    if (
-      request.identity === undefined ||
-      (request.isIncomplete && delegatingSubject(request.identity) !== undefined)
-    )
-      return this.#recordUnreplayable(request);
-    if (request.isIncomplete && policy.decide(query).effect === 'deny') {
-      // Conditions, windows and content constraints failed for lack of input. If they matter, the outcome is unknown.
-      if (policy.usableOperations(query.spiffeId, query.key).includes(query.operation)) {
-        return this.#recordUnreplayable(request);
-      }
-    }
-    if (request.isUncounted && policy.decide(query).effect === 'allow')
-      return this.#recordUnreplayable(request);
+    const unknown = this.#countIfUnknown(request);
+    if (unknown !== undefined) return unknown;
     const played = this.#player.play(query, {
       isApproved: effect === 'allow' && request.isAsked,
       isRawKey: this.#rawKeys.has(query.key),
       isTypedKey: this.#rawKeys.isTyped(query.key),
     });
     if (played.effect === 'allow' && request.isUnused) played.release();
+    if (played.effect !== 'deny' && this.#hasUncertainCounter(query)) {
+      return this.#recordUnreplayable(request, UNCERTAIN_COUNTER, 'lacks content');
+    }
     if (accessLevel(played.effect, played.quorum !== '') !== accessLevel(effect, request.isAsked))
       return this.#recordChange(request, played);
     if (effect === 'deny') return this.#counting('still denied');
@@ -177,27 +234,33 @@ export class Simulation {
     return this.#counting('still allowed');
   }
 
-  #counting(outcome: Outcome): (requests: number) => void {
+  #counting(outcome: Outcome): Counter {
     return (requests) => {
       this.#counts[outcome] += requests;
+      return { outcome, requests };
     };
   }
 
-  #recordUnreplayable({ query, leaf }: RecordedRequest): (requests: number) => void {
-    const name = JSON.stringify([query.spiffeId, query.key, query.operation]);
+  #recordUnreplayable(
+    { query, leaf }: RecordedRequest,
+    why: string,
+    outcome: Outcome = 'cannot replay',
+  ): Counter {
+    const of = { workload: query.spiffeId, key: query.key, operation: query.operation, why };
+    const name = JSON.stringify(of);
     let group = this.#unreplayed.get(name);
     if (group === undefined && this.#unreplayed.size < this.#maxFlips) {
-      group = { entries: [], requests: 0, of: { ...query, decisionInputs: undefined } };
+      group = { entries: [], requests: 0, of };
       this.#unreplayed.set(name, group);
     }
     if (group !== undefined && group.entries.length < this.#entriesPerFlip) group.entries.push(leaf);
     return (requests) => {
-      this.#counts['cannot replay'] += requests;
       if (group !== undefined) group.requests += requests;
+      return this.#counting(outcome)(requests);
     };
   }
 
-  #recordChange(request: RecordedRequest, played: ReplayedDecision): (requests: number) => void {
+  #recordChange(request: RecordedRequest, played: ReplayedDecision): Counter {
     const { query, leaf, time, rule } = request;
     const before = accessLevel(request.effect, request.isAsked);
     const after = accessLevel(played.effect, played.quorum !== '');
@@ -206,16 +269,7 @@ export class Simulation {
     const name = JSON.stringify([change, workload, key, operation, rule, played.rule, after]);
     let group = this.#flips.get(name);
     if (group === undefined && this.#flips.size < this.#maxFlips) {
-      const why =
-        after === WITH_APPROVALS
-          ? `needs ${played.quorum}`
-          : after === ALLOWED
-            ? before === WITH_APPROVALS
-              ? 'without approvals'
-              : ''
-            : played.why !== ''
-              ? played.why
-              : this.#explain(query);
+      const why = this.#whyChanged(request, played);
       group = {
         flip: {
           change,
@@ -235,17 +289,20 @@ export class Simulation {
     }
     if (group !== undefined && group.entries.length < this.#entriesPerFlip) group.entries.push(leaf);
     return (requests) => {
-      this.#counts[change] += requests;
       if (group === undefined) this.#otherFlips += requests;
       else {
         group.requests += requests;
         group.lastTime = time;
       }
+      return this.#counting(change)(requests);
     };
   }
 
-  #explain(query: KeyUseQuery): string {
-    return this.#flips.size < MAX_EXPLAINED ? explainDenial(this.#player.policy.explain(query)) : '';
+  #whyChanged(request: RecordedRequest, { effect, quorum, why }: ReplayedDecision): string {
+    if (quorum !== '') return `needs ${quorum}`;
+    if (effect === 'allow') return request.isAsked ? 'without approvals' : '';
+    if (why !== '' || this.#flips.size >= MAX_EXPLAINED) return why;
+    return explainDenial(explainRecorded(this.#player.policy, request));
   }
 
   report(): SimulationReport {
@@ -260,7 +317,8 @@ export class Simulation {
       byAnotherRule: this.#byAnotherRule,
       nowDenied: counts['now denied'],
       nowAllowed: counts['now allowed'],
-      cannotReplay: counts['cannot replay'],
+      cannotReplay: counts['cannot replay'] + counts['lacks content'],
+      lackingContent: counts['lacks content'],
       firstTime: this.#firstTime,
       lastTime: this.#lastTime,
       flips: [...this.#flips.values()]
@@ -271,13 +329,7 @@ export class Simulation {
             b.requests - a.requests,
         ),
       unreplayed: [...this.#unreplayed.values()]
-        .map(({ of, entries, requests }) => ({
-          workload: of.spiffeId,
-          key: of.key,
-          operation: of.operation,
-          requests,
-          entries,
-        }))
+        .map(({ of, entries, requests }) => ({ ...of, requests, entries }))
         .sort((a, b) => b.requests - a.requests),
       otherFlips: this.#otherFlips,
       isGuardHistoryCut: this.#player.guards.isFull,

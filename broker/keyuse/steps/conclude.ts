@@ -5,6 +5,7 @@ import type { Failure } from '../../common/errors/failure.ts';
 import { isVersionPinned } from '../key-checks.ts';
 import type { Permitted, ReservedUse } from '../use.ts';
 import { DENIALS, permittedUseEntry, refusalDetail, withEarlierAttempts } from '../use-entry.ts';
+import { contentReadBy } from './decide.ts';
 import type { Outcome } from './operation.ts';
 import type { StepParts } from './parts.ts';
 import { appendRefusal } from './refuse.ts';
@@ -30,7 +31,7 @@ export async function conclude(
   const settled = reservation.settle('yes');
   if (settled !== undefined) await settled;
   try {
-    const draft = permittedUseEntry(use, generation(), 'yes');
+    const draft = permittedUseEntry(use, generation(), 'yes', contentReadBy(parts, permitted));
     draft.attempts = attempts;
     draft.output = output;
     draft.detail = detail;
@@ -61,7 +62,8 @@ export async function failed(parts: StepParts, use: ReservedUse, last: Failure):
   const attempts = mayHaveUsedKey && request ? request.withBorrowedAttempts(use.attempts) : use.attempts;
   trace?.enter('entry');
   await reservation.settle(performed);
-  const draft = { ...permittedUseEntry(use, parts.generation(), performed), attempts, reason };
+  const reads = contentReadBy(parts, permitted);
+  const draft = { ...permittedUseEntry(use, parts.generation(), performed, reads), attempts, reason };
   // Audit a request that never reached a token as a refusal, so that a flood is counted instead of written.
   if (attempts.length === 0 && performed === 'no') {
     return appendRefusal(parts, permitted, failure, {

@@ -2,7 +2,7 @@
 
 import { canonicalAlgorithmName } from '../../../hsm-adapters/algorithms.ts';
 import { rulesOf } from '../../../policy/decide/delegation.ts';
-import type { Decision, DecisionInputs, KeyUseQuery } from '../../../policy/decision.ts';
+import type { ContentRead, Decision, DecisionInputs, KeyUseQuery } from '../../../policy/decision.ts';
 import { describeRuleDenial } from '../../../policy/replay/explain.ts';
 import { denied } from '../../common/errors/failure.ts';
 import { staleReplicaFailure } from '../../state/cluster/freshness.ts';
@@ -34,6 +34,13 @@ export function evaluate(
   viewAgeMs?: number,
 ): Decision {
   return parts.policy().decide(queryOf(parts, use, decisionInputs, viewAgeMs));
+}
+
+/** Returns what the rules that could apply to the use read of its typed content. Its entry holds those parts. */
+export function contentReadBy(parts: StepParts, use: Use): readonly ContentRead[] {
+  if (use.decisionInputs.typed === undefined) return [];
+  const readers = parts.policy().contentReaders(queryOf(parts, use, use.decisionInputs));
+  return readers.flatMap(({ reads, mayApply }) => (mayApply ? reads : []));
 }
 
 /** False for a request that is audited under another name, such as a lookup, because no rule decides it. */

@@ -6,20 +6,21 @@ import { withWrongNetwork } from '../../audit/entry/wrong-network.ts';
 import { Failure } from '../../common/errors/failure.ts';
 import type { Refused, Use } from '../use.ts';
 import { baseUseEntry, decisionInputFields, observedFields, refusalDetail } from '../use-entry.ts';
-import { isDeniedOnlyByAddress } from './decide.ts';
+import { contentReadBy, isDeniedOnlyByAddress } from './decide.ts';
 import type { StepParts } from './parts.ts';
 
 /** Audits a refusal and returns the error for the caller. If the entry cannot be written, returns that failure. */
 export function refuse(parts: StepParts, refused: Refused): Promise<Failure> {
   const { use, failure, decision, notes, operatorDetail } = refused;
   use.call.trace?.enter('entry');
+  const reads = contentReadBy(parts, use);
   return appendRefusal(parts, use, failure, {
     ...baseUseEntry(use, parts.generation(), 'deny'),
     reason: failure.reason,
     performed: 'no',
     rule: decision?.rule ?? '',
     policy: decision?.policyHash ?? parts.policy().hash,
-    inputs: { ...decisionInputFields(use, true), ...observedFields(decision?.observed), ...notes },
+    inputs: { ...decisionInputFields(use, reads, true), ...observedFields(decision?.observed), ...notes },
     detail: decision?.effect === 'allow' ? refusalDetail(operatorDetail || failure.message) : undefined,
   });
 }

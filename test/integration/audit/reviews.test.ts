@@ -125,7 +125,7 @@ it("`audit relint --certificates` audits zlint's version and configuration, and 
 
 it('`audit relint` reports a JWT as unchecked if its claims were too large for the audit entry', async () => {
   await using client = await workload(instance, 'payments');
-  await client.signJwt({ key: 'r/jwt', claims: { long: 'x'.repeat(3000) }, lifetimeSeconds: 60 });
+  await client.signJwt({ key: 'r/jwt', claims: { sub: 'x'.repeat(3000) }, lifetimeSeconds: 60 });
   expect(await report('audit relint --since 1h', 5)).toMatchObject({
     findings: [],
     unchecked: [{ key: 'r/jwt' }],

@@ -62,7 +62,12 @@ beforeAll(async () => {
       rule('small', { proof: 'required', when: 'request.bytes < 3' }),
       rule('once', { operations: ['sign-jwt'], guards: [{ unique: 'request.jwt.sub' }] }),
       rule('list', { quorum: { approvals: 1, of: 'leads', within: '1h', covers: 'manifest' } }),
-      rule('jwt', { keys: ['k/jwt', 'k/mail'], operations: ['sign-jwt'], jwt: { audiences: ['bank'] } }),
+      rule('jwt', { keys: ['k/jwt'], operations: ['sign-jwt'], jwt: { audiences: ['bank'] } }),
+      rule('mail', {
+        keys: ['k/mail'],
+        operations: ['sign-jwt'],
+        when: 'request.jwt.email == "b@example.org"',
+      }),
     );
   });
 });
@@ -104,7 +109,7 @@ it('shows the JWT claims of a denied request, and exits 5 if the audit log omitt
   );
   expect(await explain('k/mail', '{"aud":"shop","email":"a@example.org"}')).toMatchObject({
     code: 5,
-    err: expect.stringContaining('too personal'),
+    out: expect.stringContaining('mail  cannot be judged: the entry lacks request.jwt.email'),
   });
 });
 

@@ -122,7 +122,8 @@ function onlyCounted(first: unknown): CliError {
 export function requestText({ leaf, origin, isCounted, entry }: LoggedRequest): string {
   const { subject, operation, key, algorithm } = entry;
   const attested = entry.attested as Attested | undefined;
-  const inputs = decodeInputs(entry.inputs)?.decisionInputs;
+  const { decisionInputs: inputs, partial } = decodeInputs(entry.inputs) ?? {};
+  const typed = inputs?.typed ?? partial?.typed;
   const pairs = (values: object = {}, prefix = ''): string[] =>
     Object.entries(values).map(
       ([name, value]) =>
@@ -136,7 +137,7 @@ export function requestText({ leaf, origin, isCounted, entry }: LoggedRequest): 
     ['request', [operation, key, algorithm].filter(Boolean).join(' ')],
     ['emergency', emergencyText(entry)],
     ['content', inputs?.bytes ? [`${inputs.content}, ${inputs.bytes} bytes`] : []],
-    [inputs?.typed?.type ?? '', pairs(inputs?.typed?.facts)],
+    [typed?.type ?? '', pairs(typed?.facts)],
     ['encryption context', pairs(inputs?.encryption)],
     ['digest', entry.inputs?.['digest'] as string | undefined],
     ['address', inputs?.peerAddress || undefined],

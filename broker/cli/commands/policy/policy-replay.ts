@@ -10,6 +10,7 @@ import { acceptedGapIn } from '../../../audit/query/accepted-gaps.ts';
 import { acceptsLoss, lostHistoryAfter, restoreIn } from '../../../audit/query/log-start.ts';
 import { mergeByTime } from '../../../audit/query/multi-log.ts';
 import type { AcceptedGap, Coverage, LogLoss, LogQueries, LogStart } from '../../../audit/query/queries.ts';
+import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import { collect } from '../../input/arguments.ts';
 import { entriesSince, withReadProgress } from '../../input/log-entries.ts';
 import { policyOf } from '../../input/policy-file.ts';
@@ -59,7 +60,7 @@ export function addPolicyReplays(policy: Command, context: CliContext): void {
 function addSimulate(policy: Command, context: CliContext): void {
   commandsOf(policy, context)('simulate', {
     description:
-      'Replay logged requests against a new policy. Lists the decisions that would change by workload, key and rule, with their audit entries. Limits are counted from the first replayed request. Exits with code 0 even if decisions change. Requires read access to the whole audit log.',
+      'Replay logged requests against a new policy. Lists the decisions that would change by workload, key and rule, with their audit entries. Limits are counted from the first replayed request. Exits with code 0 even if decisions change, and with 5 if a rule reads content that an entry does not hold. Requires read access to the whole audit log.',
     arguments: { '<new>': 'policy file' },
     options: { ...periodOptions(), ...DIRECTORY, ...ALSO },
     examples: ['lastmile policy simulate policy.new.yaml --since 30d'],
@@ -87,8 +88,21 @@ function addSimulate(policy: Command, context: CliContext): void {
         count: unreplayed.reduce((rest, { requests }) => rest - requests, cannotReplay),
       },
     ],
-    verdict: ({ gaps }) => requireComplete(gaps),
+    verdict({ gaps, report }) {
+      requireComplete(gaps);
+      requireJudged(report);
+    },
   });
+}
+
+function requireJudged({ lackingContent }: SimulationReport): void {
+  if (lackingContent === 0) return;
+  const requests = lackingContent === 1 ? '1 request' : `${lackingContent} requests`;
+  throw new CliError(
+    EXIT.incomplete,
+    `the result is incomplete: ${requests} cannot be judged, because the rules read content that the audit log does not hold`,
+    { advice: 'add the new rule as a dry run (`mode: observe`), so that later entries hold what it reads' },
+  );
 }
 
 function addSuggest(policy: Command, context: CliContext): void {
@@ -221,15 +235,16 @@ function simulationText(report: SimulationReport): string {
   if (report.unreplayed.length > 0) {
     const rows = report.unreplayed
       .slice(0, MAX_ROWS)
-      .map(({ requests, workload, operation, key, entries }) => [
+      .map(({ requests, workload, operation, key, entries, why }) => [
         requests,
         workload,
         operation,
         key === '' ? '-' : key,
         entryList(entries, requests),
+        why,
       ]);
     parts.push(
-      `\nThe audit log lacks the data that the new rules need for these requests:\n${table(['REQUESTS', 'WORKLOAD', 'OPERATION', 'KEY', 'ENTRIES'], rows)}`,
+      `\nThe audit log lacks the data that the new rules need for these requests:\n${table(['REQUESTS', 'WORKLOAD', 'OPERATION', 'KEY', 'ENTRIES', 'WHY'], rows)}`,
     );
   }
   if (report.isGuardHistoryCut)

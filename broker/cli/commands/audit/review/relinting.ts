@@ -3,6 +3,7 @@
 import { availableParallelism } from 'node:os';
 import type { PolicySet } from '../../../../../policy/decision.ts';
 import { TYPED_OPERATIONS } from '../../../../../policy/operations.ts';
+import { explainRecorded, unjudgedRules } from '../../../../../policy/replay/missing-content.ts';
 import { readRecordedEntry } from '../../../../../policy/replay/recorded-entry.ts';
 import { explainDenial } from '../../../../../policy/replay/replay-player.ts';
 import type { Entry } from '../../../../audit/entry/entry-format.ts';
@@ -48,7 +49,7 @@ interface Standards {
 
 type Remark = Pick<Finding, 'by' | 'what'>;
 
-const UNRECORDED = 'the content was too large for its entry, or had personal claims';
+const UNRECORDED = 'the entry does not hold the content that the check reads';
 const NO_FILE = 'the certificate is not among the files';
 
 /** Includes attempts with an unknown outcome, which the token may have signed. @throws CliError if a linter fails */
@@ -114,14 +115,17 @@ function againstPolicy(entry: Entry, policy: PolicySet): Remark[] {
   // Clear `repeats` so that retries are checked too: a retry's entry may be the only one with the signature.
   const recorded = readRecordedEntry({ ...entry, repeats: undefined });
   if (recorded.kind !== 'request') return [{ by: 'rules', what: UNRECORDED }];
-  const { query, isAsked } = recorded.request;
+  const { query, isAsked, isIncomplete } = recorded.request;
   const typed = query.decisionInputs?.typed;
   const { effect, alternatives } = policy.decide(query);
   const remarks: Remark[] = [];
-  if (effect === 'deny') {
+  if (unjudgedRules(policy, recorded.request).length > 0) {
+    remarks.push({ by: 'rules', what: UNRECORDED });
+  } else if (effect === 'deny') {
     const mightHold =
-      typed === undefined && policy.usableOperations(query.spiffeId, query.key).includes(query.operation);
-    remarks.push({ by: 'rules', what: mightHold ? UNRECORDED : explainDenial(policy.explain(query)) });
+      isIncomplete && policy.usableOperations(query.spiffeId, query.key).includes(query.operation);
+    const what = mightHold ? UNRECORDED : explainDenial(explainRecorded(policy, recorded.request));
+    remarks.push({ by: 'rules', what });
   } else if (!isAsked && alternatives?.every(({ quorum }) => quorum !== undefined)) {
     remarks.push({ by: 'rules', what: 'it would need approvals, and had none' });
   }
