@@ -1,7 +1,7 @@
 /** Collects one broker's data for a staged rollout: simulation results and live traffic counts. */
 
 import type { PolicySet } from '../../../../policy/decision.ts';
-import { Simulation } from '../../../../policy/replay/replay.ts';
+import { type Counted, Simulation } from '../../../../policy/replay/replay.ts';
 import type { Reason } from '../../../proto/reasons.ts';
 import type { ActivationReader } from '../activations.ts';
 import { inSlices } from '../in-slices.ts';
@@ -11,6 +11,8 @@ const DENIALS: ReadonlySet<Reason> = new Set(['POLICY_DENIED', 'RATE_LIMITED', '
 /** Outcomes that the caller causes regardless of the policy. */
 const IGNORED_REASONS: ReadonlySet<Reason> = new Set(['CANCELLED', 'CIPHERTEXT_REJECTED']);
 const RECENT = { entries: 10_000, ms: 86_400_000, slice: 256 } as const;
+
+type Decided = { readonly decision: string };
 
 const emptyTraffic = (): Traffic => ({ requests: 0, denied: 0, failed: 0, served: 0, logMs: 0 });
 
@@ -69,12 +71,10 @@ export async function simulateRecentRequests(
   const staged = new Simulation(policies.staged, { maxFlips: 0 });
   const since = Date.now() - RECENT.ms;
   const { size } = audit;
-  const waiting: object[] = [];
+  const counts = { requests: 0, denied: 0, nowDenied: 0, unjudged: 0 };
+  const waiting: Decided[] = [];
   const play = (): Promise<void> =>
-    inSlices(waiting.splice(0), (entry) => {
-      active.add(entry);
-      staged.add(entry);
-    });
+    inSlices(waiting.splice(0), (entry) => addOutcomes(counts, entry, active.add(entry), staged.add(entry)));
   for await (const { leafIndex, entry } of audit.reader.read(
     Math.max(0, size - RECENT.entries),
     () => undefined,
@@ -84,11 +84,19 @@ export async function simulateRecentRequests(
     if (Date.parse(entry.time) >= since && waiting.push(entry) >= RECENT.slice) await play();
   }
   await play();
-  const { requests, stillDenied, nowDenied } = staged.report();
+  return counts;
+}
+
+function addOutcomes(counts: SimulationCounts, entry: Decided, active?: Counted, staged?: Counted): void {
+  if (staged === undefined || staged.outcome === 'cannot replay') return;
+  const { outcome, requests } = staged;
+  counts.requests += requests;
+  if (outcome === 'lacks content') {
+    // Until live traffic shows otherwise, expect the recorded decision.
+    if (entry.decision === 'deny') counts.denied += requests;
+    counts.unjudged += requests;
+  }
+  if (outcome === 'still denied' || outcome === 'now denied') counts.denied += requests;
   // Discount requests that an earlier policy allowed and the active one already denies.
-  return {
-    requests,
-    denied: stillDenied + nowDenied,
-    nowDenied: Math.max(0, nowDenied - active.report().nowDenied),
-  };
+  if (outcome === 'now denied' && active?.outcome !== 'now denied') counts.nowDenied += requests;
 }

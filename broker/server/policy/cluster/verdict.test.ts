@@ -1,5 +1,8 @@
 import { describe, expect, it } from 'vitest';
+import { compilePolicy } from '../../../../policy/decide/compile.ts';
+import { policyBytes, rules } from '../../../../test/fakes/policy/rule-lines.ts';
 import type { Activation, Stage } from '../../../state/tables/activation-rows.ts';
+import { simulateRecentRequests } from './canary.ts';
 import { type BrokerStageStatus, judgeRollout, reportOf, type StageReport, type Traffic } from './verdict.ts';
 
 const HOLD = 600_000;
@@ -20,12 +23,12 @@ function seen(
   const { requests = 1000, denied = 0, failed = 0, ms = 2 } = counted;
   const served = requests - denied - failed;
   const traffic = { requests, denied, failed, served, logMs: served * Math.log1p(ms) };
-  const foreseen = { requests: 1000, denied: 0, nowDenied: 0 };
+  const foreseen = { requests: 1000, denied: 0, nowDenied: 0, unjudged: 0 };
   return { origin, isGone: false, report: { id: 'x', step: 1, heldMs: HOLD, foreseen, traffic, ...more } };
 }
 const gone = (origin: string): BrokerStageStatus => ({ ...seen(origin), isGone: true });
 const mute = (origin: string): BrokerStageStatus => ({ origin, isGone: false, report: undefined });
-const refusing = { foreseen: { requests: 1000, denied: 200, nowDenied: 200 } };
+const refusing = { foreseen: { requests: 1000, denied: 200, nowDenied: 200, unjudged: 0 } };
 
 describe('the decision to start a staged policy rollout', () => {
   const stage = stageAt(0, []);
@@ -176,5 +179,46 @@ describe('the decision to advance or roll back a staged policy rollout', () => {
     expect(reportOf(report, stage)).toEqual(report);
     for (const said of [null, { ...report, id: 'y' }, { ...report, heldMs: '1' }])
       expect(reportOf(said, stage)).toBeUndefined();
+  });
+});
+
+describe('a staged policy that reads claims which the entries lack', () => {
+  const unjudged = { foreseen: { requests: 1000, denied: 0, nowDenied: 0, unjudged: 900 } };
+  const note = expect.stringContaining('the simulation cannot judge 900 of the requests');
+
+  it('goes on to live traffic, and says what the simulation could not judge', () => {
+    const brokers = [seen('a'), seen('b', {}, unjudged)];
+    expect(judgeRollout(stageAt(0, []), brokers, 0)).toMatchObject({ is: 'next', why: note });
+    expect(judgeRollout(stageAt(1, ['b']), brokers, 0).why).toEqual(note);
+  });
+
+  it('is rolled back for live denials, unless the rollout expects denials', () => {
+    const brokers = [seen('a'), seen('b', { denied: 500 }, unjudged)];
+    expect(judgeRollout(stageAt(1, ['b']), brokers, 0).is).toBe('back');
+    expect(judgeRollout(stageAt(1, ['b'], { expectsDenials: true }), brokers, 0).is).not.toBe('back');
+  });
+
+  it('counts those requests, so that a few denials beside them do not become the expected rate', async () => {
+    const subject = 'spiffe://example.org/app';
+    const rule = { id: 'signs', workloads: [subject], keys: ['app/jwt'], operations: ['sign-jwt'] };
+    const policy = (more: object) =>
+      compilePolicy(policyBytes(rules(JSON.stringify({ ...rule, ...more }))), { hash: 'h' });
+    const typed = { type: 'jwt', facts: { '*': '~o' }, withheld: true };
+    const inputs = { at: 0, bytes: 1, content: 'typed', evidence: [], peer: '', typed };
+    const time = new Date().toISOString();
+    const allowed = { kind: 'key-use', time, subject, operation: 'sign-jwt', key: 'app/jwt', inputs };
+    const denied = { ...allowed, decision: 'deny', reason: 'POLICY_DENIED' };
+    const entries = [{ ...allowed, decision: 'allow' }, denied, { ...denied, key: 'app/other' }];
+    async function* read() {
+      yield* entries.map((entry, leaf) => ({ leafIndex: leaf, entry: { ...entry, leaf } as never }));
+    }
+    const policies = { active: policy({}), staged: policy({ when: 'request.jwt.scope == "pay"' }) };
+    const audit = { size: entries.length, reader: { read } as never };
+    expect(await simulateRecentRequests(audit, policies, new AbortController().signal)).toEqual({
+      requests: 3,
+      denied: 2,
+      nowDenied: 0,
+      unjudged: 2,
+    });
   });
 });

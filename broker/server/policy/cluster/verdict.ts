@@ -23,6 +23,8 @@ const foreseen = z.object({
   denied: amount,
   /** The subset of `denied` that the active policy allows. */
   nowDenied: amount,
+  /** The subset of `requests` whose entries lack content that the staged policy reads. */
+  unjudged: amount.default(0),
 });
 
 const report = z.object({
@@ -96,13 +98,19 @@ export function judgeRollout(
       why: `a simulation at ${surprised.origin} denies ${nowDenied} of its last ${requests} requests, which the active policy allows: if that is intended, stage it again with ${commandName('policy activate --expect-denials')}`,
     };
   }
-  const verdict = stage.step === 0 ? judgePreparation(stage, liveBrokers) : judgeStep(stage, liveBrokers);
+  const judged = stage.step === 0 ? judgePreparation(stage, liveBrokers) : judgeStep(stage, liveBrokers);
+  const verdict = { ...judged, why: judged.why + unjudgedText(sumOfSimulations(liveBrokers)) };
   const away = brokers.filter(({ isGone }) => isGone).map(({ origin }) => origin);
   if (verdict.is === 'all' && away.length > 0) {
     return { is: 'all', why: `${verdict.why}; not active at ${away.join(', ')} until it reconnects` };
   }
   const isOverdue = waitedMs > (stage.step === 0 ? 0 : stage.plan.holdMs) + REPORT_TIMEOUT_MS;
   return verdict.is === 'wait' && isOverdue ? { is: 'back', why: `timed out: ${verdict.why}` } : verdict;
+}
+
+function unjudgedText({ unjudged }: SimulationCounts): string {
+  if (unjudged === 0) return '';
+  return `; the simulation cannot judge ${unjudged} of the requests, whose entries lack content that the policy reads: ${commandName('policy simulate')} lists them`;
 }
 
 function judgePreparation(stage: Stage, liveBrokers: readonly BrokerStageStatus[]): RolloutVerdict {
@@ -126,9 +134,11 @@ function judgeStep(stage: Stage, liveBrokers: readonly BrokerStageStatus[]): Rol
   const at = stage.brokers.join(', ');
   const compared = (what: 'denied' | 'failed'): string =>
     `${ours[what]} of ${ours.requests} requests ${what} at ${at}, ${theirs[what]} of ${theirs.requests} at the others`;
+  // If denials are intended, they may be among the requests that the simulation cannot judge.
+  const intended = simulated.nowDenied + (stage.plan.expectsDenials ? simulated.unjudged : 0);
   // Include the canaries' own history, because a load balancer may pin an always-denied client to one broker.
   const denials = Math.max(
-    share(theirs.denied, theirs.requests) + share(simulated.nowDenied, simulated.requests),
+    share(theirs.denied, theirs.requests) + share(intended, simulated.requests),
     share(simulated.denied, simulated.requests),
   );
   if (isHigher(ours.denied, ours.requests, denials)) {
@@ -192,7 +202,7 @@ function sumOfTraffic(brokers: readonly BrokerStageStatus[]): Traffic {
 }
 
 function sumOfSimulations(brokers: readonly BrokerStageStatus[]): SimulationCounts {
-  return sum({ requests: 0, denied: 0, nowDenied: 0 }, brokers, (said) => said.foreseen);
+  return sum({ requests: 0, denied: 0, nowDenied: 0, unjudged: 0 }, brokers, (said) => said.foreseen);
 }
 
 function sum<K extends string>(
