@@ -84,7 +84,7 @@ test('the walkthrough leads from the first-policy tutorial to a signature that a
   await page.getByRole('button', { name: 'Sign in with a passkey' }).click();
   await page.getByRole('heading', { name: 'Sign with payments/jwt' }).waitFor();
   expect(await page.textContent('#approval-text')).toMatch(
-    /trying approvals.*a person has read.*pay 100 EUR/s,
+    /trying approvals.*pay 100 EUR.*a person has read/s,
   );
   expect(await overflowing(page)).toEqual([]);
   await savePictures(page, 'walkthrough-request');
