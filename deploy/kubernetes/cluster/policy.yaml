@@ -1,4 +1,4 @@
-# The first broker initialises the cluster with this policy. Make later changes with `lastmile policy propose`: see
+# The first broker initialises the cluster with this policy. Make later changes with `lastmile policy apply`: see
 # docs/guides/cluster.md.
 version: 1
 

@@ -6,6 +6,7 @@ import { diffPolicyTexts } from '../../../../policy/diff/diff.ts';
 import { foundChanges } from '../../../../policy/diff/diff-access.ts';
 import { diffLines } from '../../../../policy/diff/format-diff.ts';
 import { endingOverlaps } from '../../../../policy/diff/lasting-overlaps.ts';
+import { weakenedLines, weakenedQuorums } from '../../../../policy/diff/weakened-quorums.ts';
 import { changeRefusals, readActivePolicy } from '../../../../policy/load/change.ts';
 import { MAX_POLICY_BYTES } from '../../../../policy/load/load.ts';
 import { loadCases, MAX_CASES_BYTES, runCases } from '../../../../policy/replay/cases.ts';
@@ -83,10 +84,16 @@ function addDiff(policy: Command, context: CliContext): void {
       }
       const ending = endingOverlaps(oldText, newText, now);
       const diff = ending.length === 0 ? result.diff : { ...result.diff, endingOverlaps: ending };
-      const text = diffLines(diff, passkeyFingerprint)
+      const weakened = oldText.loaded.governance ? [] : weakenedQuorums(oldText, newText, now);
+      const text = [...diffLines(diff, passkeyFingerprint), ...weakenedLines(weakened)]
         .map((line) => `${printable(line)}\n`)
         .join('');
-      const report = { ...diff, access: foundChanges(diff), partialAccess: undefined };
+      const report = {
+        ...diff,
+        access: foundChanges(diff),
+        partialAccess: undefined,
+        weakened: weakened.map(({ rule, reasons }) => ({ rule, reasons })),
+      };
       await write(context.stdout, flags.json === true ? json(report) : text);
     });
 }

@@ -1,5 +1,6 @@
 // @module-tag heavy
 
+import { generateKeyPairSync } from 'node:crypto';
 import { mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { afterAll, beforeAll, beforeEach, describe, expect, it } from 'vitest';
@@ -90,6 +91,23 @@ describe('policy diff', () => {
       isCut: false,
       access: [{ change: 'gains', operation: 'verify' }],
     });
+  });
+
+  it('names the quorums that the change weakens', async () => {
+    const publicKey = JSON.stringify(generateKeyPairSync('ed25519').publicKey.export({ format: 'jwk' }));
+    const people = {
+      approvers: [{ id: 'ann', keys: [{ method: 'jws', publicKey }] }],
+      groups: { a: ['ann'] },
+    };
+    const rule = { id: 'release', workloads: [API], keys: ['a/b'], operations: ['sign'] };
+    const quorum = { approvals: 1, of: 'a', within: '1h' };
+    writeFileSync(
+      shell.path('old.yaml'),
+      JSON.stringify({ version: 1, ...people, rules: [{ ...rule, quorum }] }),
+    );
+    writeFileSync(shell.path('new.yaml'), JSON.stringify({ version: 1, ...people, rules: [rule] }));
+    const { out } = await shell.run(['policy', 'diff', 'old.yaml', 'new.yaml']);
+    expect(out).toContain('weakens the quorum of release');
   });
 
   it('names the invalid file', async () => {

@@ -242,6 +242,13 @@ it.each([
   expect(freezes).toEqual([]);
 });
 
+it('says when a quorum then needs every remaining voter', async () => {
+  const names = ['ann', 'bob', 'cy'];
+  const rules = [ruleWith({ approvals: 2, of: 'a' })];
+  activate({ approvers: names.map((name) => approver(name)), groups: { a: names }, rules });
+  expect((await remove('ann')).out).toMatch(/^quorums: +2 of 3 becomes 2 of 2/m);
+});
+
 it('changes nothing if every remaining administrator would need their own vote', async () => {
   configure([OPERATOR, ERIN]);
   const quorum = { approvals: 1, of: 'a', within: '1h' };

@@ -148,6 +148,7 @@ function reportOf(plan: RemovalPlan, flags: RemoveFlags, progress: Progress): Re
     freezes: targets.map((target) => ({ ...target, isDone: isFrozen(target) })),
     places,
     voidsApprovalsOf: plan.voidsApprovalsOf,
+    quorums: policyChange?.diff?.unanimous ?? [],
     left: plan.left,
     obstacles,
     freezeCommands: targets

@@ -36,6 +36,8 @@ export interface RemovalReport {
   readonly places: readonly Place[];
   /** The rules whose groups change, which voids their open approval requests. */
   readonly voidsApprovalsOf: readonly string[];
+  /** Says which quorums need every remaining voter after the removal. */
+  readonly quorums: readonly string[];
   readonly left: readonly Leftover[];
   readonly obstacles: readonly Obstacle[];
   /** Set if the command refuses: the commands that block the person anyway. */
@@ -100,7 +102,7 @@ function refusalParts({ obstacles, nextSteps, freezeCommands }: RemovalReport): 
 }
 
 function progressParts(report: RemovalReport): string[] {
-  const { freezes, places, voidsApprovalsOf, gains, left, proposal, nextSteps } = report;
+  const { freezes, places, voidsApprovalsOf, quorums, gains, left, proposal, nextSteps } = report;
   const freezeText = ({ kind, subject }: Freeze): string => `${kind} ${subject}`;
   const voided = `open requests under ${shortList(voidsApprovalsOf)} expire with this policy change, and must be made again`;
   const table = fields([
@@ -109,6 +111,7 @@ function progressParts(report: RemovalReport): string[] {
     ['removed from', places.filter(({ isDone }) => isDone).map(placeText)],
     ['to remove from', places.filter(({ isDone }) => !isDone).map(placeText)],
     ['approvals', voidsApprovalsOf.length > 0 ? voided : undefined],
+    ['quorums', quorums],
     gainsFieldIfAny(gains),
     ['left', left.map(({ text }) => text)],
   ]);
