@@ -65,6 +65,7 @@ beforeEach(() => {
   cli.answers('ListKeyVersions', {});
   cli.answers('DiffConfiguration', {});
   cli.answers('ActivatePolicy', {});
+  for (const method of ['ListFreezes', 'Freeze']) cli.broker.answers.set(method, () => ({}));
   proposed = undefined;
   cli.broker.answers.set('ProposePolicy', (request) => {
     proposed = request;

@@ -69,6 +69,21 @@ test('the activation that `workload add` prints completes in a quiet cluster', a
   await inForce(first);
 });
 
+test('`policy apply` asks for the votes of `governance`, and its repeat stages the policy', async () => {
+  await writeFile(join(one.directory, 'applied.yaml'), withRule('id: applied, keys: [applied]'));
+  const line = 'policy apply applied.yaml --reason CHG-2 --stage 1,all --hold 1s --min-requests 0';
+  const asked = await one.type(line);
+  expect(asked).toMatchObject({ code: 1, err: expect.stringContaining('APPROVAL_REQUIRED') });
+  expect(asked.out + asked.err).not.toContain('applied on');
+  const approval = /^approval: +(\S+)/m.exec(asked.out)![1];
+  await one.type(`approvals approve ${approval} --jws-key ${alice.keyFile} --yes`, 'alice');
+  expect(await one.type(line)).toMatchObject({ code: 0, out: expect.stringContaining('completed') });
+  await inForce(withRule('id: applied, keys: [applied]'));
+  expect((await json(two, 'policy history')).activations[0]).toMatchObject({ by: OPERATOR, reason: 'CHG-2' });
+  expect(await one.type(await agreed(first))).toMatchObject({ code: 0 });
+  await inForce(first);
+});
+
 test('a staged policy rollout that would deny recent requests is rolled back before any broker enforces it', async () => {
   expect(await signs(two)).toBe(0);
   const ended = await one.type(`${await agreed(denying())} --stage 1,all`);

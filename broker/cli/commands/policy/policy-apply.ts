@@ -23,7 +23,13 @@ import { votesText, waitForVotes } from '../../shared/votes.ts';
 import { overlayPolicy } from './overlay-policy.ts';
 import { activate } from './policy-activate.ts';
 import { isInProgress, ROLLOUT_OPTIONS, rolloutOf } from './policy-stages.ts';
-import { changeText, defaultRollout, MAX_PROPOSAL_BYTES, proposalText } from './proposal.ts';
+import {
+  changeText,
+  defaultRollout,
+  MAX_PROPOSAL_BYTES,
+  proposalText,
+  proposeToActivate,
+} from './proposal.ts';
 
 const APPLY_OPTIONS = {
   ...REASON,
@@ -80,7 +86,7 @@ async function applyPolicy(client: ControlClient, input: ApplyInput, content: Bu
   const chosen = rolloutOf(flags);
   const isDefault = active.files?.isCluster === true && Object.keys(chosen).length === 0;
   const rollout = isDefault ? await defaultRollout(client, isGoverned) : chosen;
-  const proposal = await client.admin('ProposePolicy', {
+  const proposal = await proposeToActivate(client, {
     content,
     reason,
     base: active.policyHash,

@@ -34,6 +34,20 @@ export async function proposeInCluster(
   return { ...(await client.admin('ProposePolicy', { ...request, atOnce: true })), minRequests: 0 };
 }
 
+/** A cluster's confirmation of this proposal would read as if the policy were active, so it is not reported. */
+export async function proposeToActivate(
+  client: ControlClient,
+  request: ProposalRequest & { readonly atOnce: boolean; readonly forOverride?: boolean },
+): Promise<Proposal> {
+  const { onConfirmation } = client;
+  client.onConfirmation = undefined;
+  try {
+    return await client.admin('ProposePolicy', request);
+  } finally {
+    client.onConfirmation = onConfirmation;
+  }
+}
+
 /** Returns the rollout that `proposeInCluster` suggests. A cluster of one member has no broker to compare a stage with. */
 export async function defaultRollout(
   client: ControlClient,
@@ -75,10 +89,11 @@ export function changeText(proposed: Proposal): string {
 }
 
 function weakenedField({ weakened }: Proposal): readonly [string, readonly string[]] {
-  return [
-    'weakens',
-    weakened.map(({ rule, needs, reasons }) => `the quorum of ${rule} (${needs}): ${reasons.join('; ')}`),
-  ];
+  const lines = weakened.flatMap(({ rule, needs, reasons }) => [
+    `the quorum of ${rule} (${needs}), because:`,
+    ...reasons.map((reason) => `  ${reason}`),
+  ]);
+  return ['weakens', lines];
 }
 
 export function differencesText(differences: readonly string[]): string {

@@ -7,7 +7,12 @@ import { isStoredPolicy } from '../../broker-files/deployment.ts';
 import { applyCommand } from '../../broker-files/overlay.ts';
 import { updatePolicyFile } from '../../broker-files/policy-copy.ts';
 import { asAuthor, replaceUnchanged } from '../../broker-files/policy-edit.ts';
-import { MAX_PROPOSAL_BYTES, type Proposal, proposeInCluster } from '../policy/proposal.ts';
+import {
+  MAX_PROPOSAL_BYTES,
+  type Proposal,
+  proposeInCluster,
+  proposeToActivate,
+} from '../policy/proposal.ts';
 import type { Instance } from './instance.ts';
 
 interface Edited {
@@ -34,7 +39,7 @@ export async function deliver(
   if (content.equals(activePolicy)) return undefined;
   const request = { content, reason, base: policyHash(activePolicy) };
   if (isCluster && !atOnce) return proposeInCluster(client, request, platform.governance !== undefined);
-  const proposal = await client.admin('ProposePolicy', { ...request, atOnce: isCluster });
+  const proposal = await proposeToActivate(client, { ...request, atOnce: isCluster });
   if (!proposal.approved) {
     if (!mustPropose) instance.awaited.add(proposal.approval);
     return { ...proposal, ...(isCluster && { atOnce: true }) };
