@@ -139,7 +139,7 @@ export function operatorHandlers(services: OperatorServices): ReadonlyMap<string
   serveTenants(methods, services);
   serveConfiguration(methods, services.configuration);
   serveClock(methods, services.clock);
-  if (services.control !== undefined) serveBroker(methods, services.control);
+  if (services.control !== undefined) serveBroker(methods, services.control, services.brokerFiles);
   if (services.snapshots !== undefined) serveSnapshots(methods, services.snapshots);
   serveAuditQueries(methods, services);
   serveRepairs(methods, services.repairs);

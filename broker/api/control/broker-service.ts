@@ -1,10 +1,18 @@
 /** Implements the Admin RPCs that manage the process. None accepts a path, so no caller chooses the executable. */
 
 import type { Alarm } from '../../common/alarms/alarm.ts';
+import { commandName } from '../../common/command-hint.ts';
 import { Failure } from '../../common/errors/failure.ts';
+import { takeOverrideProof } from '../../common/state-files/override-proof.ts';
+import type { BrokerFiles } from '../../proto/gen/lastmile/v1/BrokerFiles.ts';
 import type { ResponseOf } from '../../proto/message-types.ts';
 import type { StoredData } from '../../state/capabilities/row.ts';
-import { type OperatorMethods, requireReason, truncateForAudit } from './operator-methods.ts';
+import {
+  type OperatorMethods,
+  type Permission,
+  requireReason,
+  truncateForAudit,
+} from './operator-methods.ts';
 
 export interface BrokerControl {
   /** What a rollback is checked against. Set when the state opens. */
@@ -30,26 +38,50 @@ export interface StateSnapshots {
 
 const MAX_DRAIN_SECONDS = 3600;
 
-export function serveBroker({ serve, change, position }: OperatorMethods, broker: BrokerControl): void {
-  for (const [method, by] of [
-    ['UpgradeBroker', 'installed'],
-    ['RollBackBroker', 'previous'],
-  ] as const)
-    serve('Admin', method, async ({ reason }, permission) => {
-      requireReason(reason);
-      const { value, leafIndex } = await change(
-        permission,
-        { why: truncateForAudit(reason) },
-        async (note) => {
-          const { id, program } = await broker.replace(by);
-          note({ upgrade: id, program });
-          return { id, program };
-        },
-      );
-      return { ...value, log: position(leafIndex) };
-    });
+export function serveBroker(
+  { serve, change, position }: OperatorMethods,
+  broker: BrokerControl,
+  brokerFiles?: () => Promise<BrokerFiles>,
+): void {
+  async function describe(): Promise<ResponseOf<'Admin', 'GetUpgrade'>> {
+    const described = await broker.describe();
+    if (!described.rollbackNeedsHost) return described;
+    return { ...described, stateDirectory: (await brokerFiles?.())?.stateDirectory };
+  }
 
-  serve('Admin', 'GetUpgrade', () => broker.describe());
+  /** Returns true if the rollback needs access to the host. @throws Failure POLICY_DENIED unless `secret` proves it */
+  async function checkHostAccess(secret: string): Promise<boolean> {
+    const { rollbackNeedsHost, stateDirectory, program, previous } = await describe();
+    if (!rollbackNeedsHost) return false;
+    const builds = { before: program ?? '', after: previous ?? '' };
+    if (stateDirectory && (await takeOverrideProof(stateDirectory, builds, secret))) return true;
+    throw new Failure(
+      'POLICY_DENIED',
+      `${rollbackNeedsHost}: run ${commandName('upgrade')} as root on the broker's host`,
+    );
+  }
+
+  async function replace(
+    by: 'installed' | 'previous',
+    reason: string,
+    permission: Permission,
+    override = '',
+  ) {
+    requireReason(reason);
+    const { value, leafIndex } = await change(permission, { why: truncateForAudit(reason) }, async (note) => {
+      if (by === 'previous' && (await checkHostAccess(override))) note({ override: true });
+      const { id, program } = await broker.replace(by);
+      note({ upgrade: id, program });
+      return { id, program };
+    });
+    return { ...value, log: position(leafIndex) };
+  }
+
+  serve('Admin', 'UpgradeBroker', ({ reason }, permission) => replace('installed', reason, permission));
+  serve('Admin', 'RollBackBroker', ({ reason, override }, permission) =>
+    replace('previous', reason, permission, override),
+  );
+  serve('Admin', 'GetUpgrade', describe);
 
   serve('Admin', 'DrainBroker', async ({ reason, afterSeconds }, permission) => {
     requireReason(reason);

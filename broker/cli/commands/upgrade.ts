@@ -1,12 +1,15 @@
 /** Defines `lastmile upgrade`, which replaces the running broker with another build. */
 
+import { access, constants } from 'node:fs/promises';
 import { setTimeout as pause } from 'node:timers/promises';
 import type { Command } from 'commander';
 import type { ControlClient } from '../../client/control-client.ts';
 import { isRetryable, LastmileError } from '../../client/transport/errors.ts';
 import { lastmile } from '../../common/command-hint.ts';
 import { CliError, EXIT } from '../../common/errors/cli-error.ts';
+import { withOverrideProof } from '../../common/state-files/override-proof.ts';
 import type { Cause } from '../../proto/causes.ts';
+import type { GetUpgradeResponse__Output } from '../../proto/gen/lastmile/v1/GetUpgradeResponse.ts';
 import { CONTROL } from '../runner/connections.ts';
 import { commandsOf, type Input } from '../runner/runner.ts';
 import { REASON } from '../shared/common-options.ts';
@@ -55,11 +58,12 @@ export function addUpgrade(program: Command, context: CliContext): void {
 async function replace(client: ControlClient, { context, flags }: Input<unknown, FlagsOf<typeof OPTIONS>>) {
   const isBack = flags.back === true;
   // Fail before the upgrade starts if the caller is not allowed to poll for its outcome.
-  const { rollbackWarnings } = await client.admin('GetUpgrade', {});
-  if (isBack) warnAll(context, rollbackWarnings);
-  const { id, program, log } = await client.admin(isBack ? 'RollBackBroker' : 'UpgradeBroker', {
-    reason: flags.reason,
-  });
+  const running = await client.admin('GetUpgrade', {});
+  if (isBack) warnAll(context, running.rollbackWarnings);
+  const { reason } = flags;
+  const { id, program, log } = await (isBack
+    ? rollBack(client, running, reason)
+    : client.admin('UpgradeBroker', { reason }));
   if (flags.json !== true) await write(context.stderr, `starting ${printable(program)}\n`);
   const now = await outcomeOf(client, id);
   const serves = `${now.program} (${now.version}) is serving`;
@@ -80,6 +84,19 @@ async function replace(client: ControlClient, { context, flags }: Input<unknown,
     );
   }
   return { now, log };
+}
+
+/** Proves access to the host if the broker asks for that. Without access, the broker's refusal says what to do. */
+async function rollBack(client: ControlClient, running: GetUpgradeResponse__Output, reason: string) {
+  const { rollbackNeedsHost, stateDirectory, program, previous } = running;
+  const call = (override: string) => client.admin('RollBackBroker', { reason, override });
+  if (!rollbackNeedsHost) return call('');
+  const hasAccess = await access(stateDirectory, constants.W_OK).then(
+    () => true,
+    () => false,
+  );
+  if (!hasAccess) return call('');
+  return withOverrideProof(stateDirectory, { before: program, after: previous }, call);
 }
 
 function warnAll(context: CliContext, warnings: readonly string[]): void {

@@ -130,6 +130,7 @@ export class UpgradeControl implements BrokerControl {
     const noWayBack = await this.#rollbackBlocker();
     const previous = noWayBack === '' ? this.#previous : '';
     const rollbackWarnings = previous === '' ? [] : await this.#rollbackProblems('warns');
+    const needsHost = previous === '' ? [] : await this.#rollbackProblems('host');
     const { upgrade, state, problem } = this.#last ?? {};
     const { program, installed } = this.#options;
     return exactly<ResponseOf<'Admin', 'GetUpgrade'>>()({
@@ -140,6 +141,8 @@ export class UpgradeControl implements BrokerControl {
       previous,
       noWayBack,
       rollbackWarnings,
+      rollbackNeedsHost: needsHost.join('; '),
+      stateDirectory: '',
       restartReason: this.restartReason(),
       id: upgrade?.id,
       state,

@@ -19,8 +19,8 @@ export interface StoredData {
 }
 
 export interface RollbackRule {
-  /** A use `ends` rollback permanently, `blocks` it while the use lasts, or `warns` the operator. */
-  readonly effect: 'ends' | 'blocks' | 'warns';
+  /** A use `ends` rollback permanently, `blocks` it while the use lasts, leaves it to the `host`, or `warns`. */
+  readonly effect: 'ends' | 'blocks' | 'host' | 'warns';
   /** Describes each use and what to do about it, completing "the previous build …". */
   uses(data: StoredData): readonly string[] | Promise<readonly string[]>;
 }

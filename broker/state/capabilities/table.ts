@@ -3,12 +3,20 @@
  * before it is used, and what its use means for a rollback. A row lives for one release.
  */
 
+import { quorumsOf } from '../../../policy/decide/rule-quorum.ts';
 import type { LoadedPolicy } from '../../../policy/load/load.ts';
 import type { CapabilityWithTable } from '../sqlite/first-use-tables.ts';
 import { CountHistoryRows } from '../tables/count-history.ts';
-import type { CapabilityRow, RowWithTable } from './row.ts';
+import type { CapabilityRow, RowWithTable, StoredData } from './row.ts';
 import { voidedTenantTerms } from './tenant-overlaps.ts';
 import { reopenedKeys } from './typed-keys.ts';
+
+async function unguardedQuorums(data: StoredData): Promise<string[]> {
+  const policy = await data.activePolicy();
+  if (policy?.governance !== undefined) return [];
+  if (policy !== undefined && quorumsOf(policy).length === 0) return [];
+  return ['lets one operator remove a quorum, because the policy has no `governance`'];
+}
 
 const TABLE = {
   'except-methods': {
@@ -45,6 +53,11 @@ const TABLE = {
     neededBy: 'running members',
     inPolicy: 'never',
     rollback: { effect: 'warns', uses: voidedTenantTerms },
+  },
+  'votes on weakening': {
+    neededBy: 'no member',
+    inPolicy: 'never',
+    rollback: { effect: 'host', uses: unguardedQuorums },
   },
   'bound proposals': {
     neededBy: 'members that have run',

@@ -88,7 +88,7 @@ describe('versions of the policy', () => {
   it('stores versions in files with mode 0600', async () => {
     const directory = join(instance.directory, 'state', 'policies');
     const names = await readdir(directory);
-    expect(names).toHaveLength(2);
+    expect(names.filter((name) => name.endsWith('.yaml'))).toHaveLength(2);
     for (const name of names) expect((await stat(join(directory, name))).mode & 0o777).toBe(0o600);
   });
 

@@ -13,6 +13,8 @@ export interface GetUpgradeResponse {
   'noWayBack'?: (string);
   'rollbackWarnings'?: (string)[];
   'restartReason'?: (string);
+  'rollbackNeedsHost'?: (string);
+  'stateDirectory'?: (string);
 }
 
 export interface GetUpgradeResponse__Output {
@@ -27,4 +29,6 @@ export interface GetUpgradeResponse__Output {
   'noWayBack': (string);
   'rollbackWarnings': (string)[];
   'restartReason': (string);
+  'rollbackNeedsHost': (string);
+  'stateDirectory': (string);
 }

@@ -3,8 +3,10 @@
 
 export interface RollBackBrokerRequest {
   'reason'?: (string);
+  'override'?: (string);
 }
 
 export interface RollBackBrokerRequest__Output {
   'reason': (string);
+  'override': (string);
 }
