@@ -29,16 +29,33 @@ export async function isGoverned(world: World, host: Host): Promise<boolean> {
   return (await activePolicy(world, host)).text?.includes('\ngovernance:') ?? true;
 }
 
-/** Edits the file of a single broker. In a cluster or under `governance`, it proposes and activates the policy. */
+/** Root on the broker's host replaces the votes of the quorums that the change weakens. */
+export function applyByOverride(
+  world: World,
+  host: Host,
+  choices: Partial<PolicyChoices>,
+  rollout: string,
+): Promise<boolean> {
+  const { text, policyHash } = world.revisePolicy(choices);
+  const file = world.deployment.write(`${policyHash}.yaml`, text);
+  return world.change(
+    host,
+    `policy apply ${file} --override${world.deployment.isCluster ? ` ${rollout}` : ''}`,
+  );
+}
+
+/** Under `governance`, proposes and activates the policy. Otherwise root overrides in a cluster, or edits the file. */
 export async function changePolicy(
   world: World,
   host: Host,
   choices: Partial<PolicyChoices>,
   rollout = '--at-once',
 ): Promise<boolean> {
-  const { text, policyHash } = world.revisePolicy(choices);
   const { isCluster } = world.deployment;
-  if (isCluster || (await isGoverned(world, host))) {
+  const needsVotes = await isGoverned(world, host);
+  if (isCluster && !needsVotes) return await applyByOverride(world, host, choices, rollout);
+  const { text, policyHash } = world.revisePolicy(choices);
+  if (needsVotes) {
     const options = isCluster ? ` ${rollout}` : '';
     const file = world.deployment.write('next.yaml', text);
     const isProposed = await world.change(

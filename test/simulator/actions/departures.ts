@@ -1,12 +1,11 @@
 /** A person leaves. Each policy that an operator writes later lists them again, and only their freezes stop them. */
 
-import { hash } from 'node:crypto';
-import { readFileSync } from 'node:fs';
-import type { Host } from '../deployment/host.ts';
-import { idOf, LEAVER } from '../deployment/policy.ts';
+import { bootstrapCertificate, type Host } from '../deployment/host.ts';
+import { idOf, LEAVER, type PolicyChoices } from '../deployment/policy.ts';
 import { activatePolicy, changeBy } from '../model/commands.ts';
+import { MINUTE } from '../model/terms.ts';
 import type { World } from '../world.ts';
-import { activePolicy } from './access.ts';
+import { activePolicy, changePolicy, isGoverned } from './access.ts';
 import { type Actions, action } from './action.ts';
 
 const REMOVE = `client remove ${LEAVER} --reason simulated`;
@@ -21,8 +20,13 @@ export const DEPARTURES: Actions = {
     const { impose } = changeBy(model, 'operator', false);
     for (const freeze of [`freeze approver ${LEAVER}`, FREEZE]) impose(freeze);
     const { answer } = await world.commandOnce(host, REMOVE);
-    if (answer?.outcome !== 'pending') return false;
-    if (!(await activate(world, host, answer, model.policies.get(policyHash)))) return false;
+    const terms = model.policies.get(policyHash);
+    if (answer?.proposal !== undefined) {
+      if (!(await activate(world, host, answer.proposal, terms))) return false;
+    } else {
+      await recordEdit(world, host, terms, answer?.outcome === 'removed');
+      if (answer?.outcome !== 'removed') return false;
+    }
 
     const repeated = await world.commandOnce(host, REMOVE);
     if (repeated.code !== 0 || repeated.answer.outcome !== 'removed') return false;
@@ -37,21 +41,61 @@ export const DEPARTURES: Actions = {
     }
     return true;
   }),
+
+  /** Another service gets a removed workload's name. */
+  'reuse-name': action(1.5, async ({ world, host, pick }) => {
+    const { model, deployment } = world;
+    if (!model.situation.isHealthy || (await isGoverned(world, host))) return false;
+    if (!(await changePolicy(world, host, { hasVisitor: true }))) return false;
+    const old = await bootstrapCertificate('visitor', model.now());
+    const { code } = await world.commandOnce(
+      host,
+      `workload remove visitor${deployment.isCluster ? ' --at-once' : ''}`,
+    );
+    await recordEdit(world, host, world.policy, code === 0);
+    const change = changeBy(model, 'operator', code === 0);
+    const { response } = await deployment.network.call(host, 'operator', 'Admin.ListFreezes', {});
+    for (const { kind, subject } of response.freezes) {
+      if (subject.startsWith(idOf('visitor'))) change.impose(`freeze ${kind} ${subject}`);
+    }
+    if (code !== 0 || !(await changePolicy(world, host, {}))) return false;
+    if (pick([false, true])) await world.stop(host).then(() => world.start(host));
+    await world.pass(MINUTE);
+    const renewed = await bootstrapCertificate('visitor', model.now());
+    for (const member of deployment.running) {
+      const ask = (caller) =>
+        deployment.network.call(member, caller, 'KeyUse.GenerateRandom', { length: 16 });
+      if ((await ask(old)).response)
+        model.verdicts.violation(
+          'restriction-lost',
+          `${member.name} accepts a removed workload's certificate`,
+        );
+      if ((await ask(renewed)).refusal?.reason === 'CREDENTIAL_FROZEN')
+        model.verdicts.violation('refused', `${member.name} refuses the new workload's certificate`);
+    }
+    return true;
+  }),
 };
 
-/** Takes the printed steps. The operator's workstation is not the broker's host, so a file must be copied. */
-async function activate(world: World, host: Host, { proposal, nextSteps }, terms): Promise<boolean> {
-  const { model } = world;
-  if (proposal !== undefined) {
-    model.policies.set(proposal.policyHash, terms);
-    const rollout = proposal.possibleGain ? ' --at-once' : '';
-    return await world.change(host, `policy activate --hash ${proposal.policyHash}${rollout}`);
-  }
-  const text = readFileSync(/^copy (\S+)/m.exec(nextSteps.join('\n'))[1], 'utf8');
-  const policyHash = `sha256:${hash('sha256', text)}`;
-  model.policies.set(policyHash, terms);
-  host.write('policy.yaml', text);
-  const { code } = await world.command(host, 'policy reload');
-  activatePolicy(changeBy(model, 'operator', code === 0), policyHash);
-  return code === 0;
+function activate(
+  world: World,
+  host: Host,
+  { policyHash, possibleGain },
+  terms: PolicyChoices,
+): Promise<boolean> {
+  world.model.policies.set(policyHash, terms);
+  return world.change(host, `policy activate --hash ${policyHash}${possibleGain ? ' --at-once' : ''}`);
+}
+
+/** Tells the model about a policy that a command has written and activated by itself. */
+async function recordEdit(
+  world: World,
+  host: Host,
+  terms: PolicyChoices,
+  isConfirmed: boolean,
+): Promise<void> {
+  const { policyHash } = await activePolicy(world, host);
+  if (policyHash === undefined || world.model.policies.has(policyHash)) return;
+  world.model.policies.set(policyHash, terms);
+  activatePolicy(changeBy(world.model, 'operator', isConfirmed), policyHash);
 }

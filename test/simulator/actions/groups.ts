@@ -17,6 +17,7 @@ import { MEMBERS } from './members.ts';
 import { PLACES } from './places.ts';
 import { PROBES } from './probes.ts';
 import { QUESTIONS } from './questions.ts';
+import { ONE_PERSON } from './quorums.ts';
 import { GRANTS, QUOTAS, RETRIES } from './quotas.ts';
 import { RENEWAL } from './renewal.ts';
 import { REPAIRS } from './repair.ts';
@@ -40,7 +41,10 @@ export const GROUPS: readonly (readonly [share: number, groups: Record<string, A
     0.35,
     { APPROVALS: { ...APPROVALS, ...GRANTS }, ROTATIONS: { ...ROTATIONS, ...ROTATION_DEADLINES }, QUOTAS },
   ],
-  [0.3, { AGEING, CLOCKS, TOKENS, MEMBERS, SNAPSHOTS, WAITS, GOVERNANCE, INCIDENTS, POLICY_EDITS }],
+  [
+    0.3,
+    { AGEING, CLOCKS, TOKENS, MEMBERS, SNAPSHOTS, WAITS, GOVERNANCE, INCIDENTS, POLICY_EDITS, ONE_PERSON },
+  ],
   [
     0.2,
     {

@@ -271,6 +271,18 @@ export const PLOTS: readonly Plot[] = [
   ]),
   plot(
     [1, 2],
+    ['weaken-alone'],
+    ['override-quorum', 'change-policy'],
+    'weaken-alone',
+    'weaken-with-votes',
+    ['change-harmlessly', 'freeze-administrator'],
+    'activate-outdated',
+    'reuse-name',
+    'restart',
+    'weaken-alone',
+  ),
+  plot(
+    [1, 2],
     ['rename-rules'],
     'spend-everything',
     KEEP_COUNTS,

@@ -54,8 +54,8 @@ async function checkServing(world: World): Promise<void> {
 /** Takes back the restrictions that can be taken back, so that none explains a refusal or a warning. */
 export async function liftRestrictions(world: World, host: Host): Promise<void> {
   const { restrictions, holdings } = world.model;
-  // The freeze of a credential is itself the remedy for a copied or abandoned certificate.
-  const frozen = restrictions.subjects('freeze').filter((subject) => !subject.startsWith('credential '));
+  // The freeze of a credential is itself the remedy for a copied or abandoned certificate. A removal is permanent.
+  const frozen = restrictions.subjects('freeze').filter((subject) => !/^(credential|cut-off) /.test(subject));
   for (const subject of frozen) await world.change(host, `unfreeze ${subject}`);
   for (const token of restrictions.subjects('drain')) await world.change(host, `tokens undrain ${token}`);
   if (restrictions.subjects('below-minimum').length > 0)

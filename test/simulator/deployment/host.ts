@@ -1,5 +1,6 @@
 /** A broker's machine: its files, its clock, its link to the database, and the broker that runs on it. */
 
+import { X509Certificate } from 'node:crypto';
 import { cpSync, mkdirSync, renameSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { stringify } from 'yaml';
@@ -9,7 +10,7 @@ import { RETENTION_DAYS } from '../model/terms.ts';
 import { BrokerProcess } from './broker-process.ts';
 import type { Deployment } from './deployment.ts';
 import { MODULE } from './hsm.ts';
-import { idOf } from './policy.ts';
+import { DEPUTY, idOf } from './policy.ts';
 import { START, sleep, trueTime } from './virtual-time.ts';
 
 const CENTURY_MS = 36_500 * 86_400_000;
@@ -23,6 +24,11 @@ const svid = await pki.issue({ spiffeId: idOf('lastmile'), ...validity });
 export const bootstrapCertificates = await Promise.all(
   Array.from({ length: 8 }, () => pki.issue({ spiffeId: idOf('remote'), ...validity })),
 );
+
+export async function bootstrapCertificate(name: string, issuedAt: number): Promise<X509Certificate> {
+  const issued = await pki.issue({ spiffeId: idOf(name), ...validity, notBefore: new Date(issuedAt) });
+  return new X509Certificate(issued.certificatePem);
+}
 
 export class Host {
   readonly deployment: Deployment;
@@ -92,7 +98,7 @@ export class Host {
       trust_domain: 'example.org',
       trust_bundle: 'bundle.pem',
       broker: { certificate: 'broker.pem', key: 'broker.key' },
-      administrators: [idOf('operator')],
+      administrators: [idOf('operator'), idOf(DEPUTY)],
       listen: { control: this.address },
       policy: 'policy.yaml',
       renewal: this.deployment.hasRenewal ? { workloads: [idOf('remote')] } : undefined,

@@ -34,6 +34,9 @@ export const APPROVERS = {
 export const LEAVER = 'dee';
 const LEAVERS_KEYS = generateKeyPairSync('ed25519');
 
+/** The second administrator. */
+export const DEPUTY = 'deputy';
+
 export function idOf(name: string): string {
   return `spiffe://example.org/${name}`;
 }
@@ -64,6 +67,11 @@ export interface PolicyChoices {
   readonly dryRun?: { readonly workload: string; readonly until: number };
   /** Adds a signing rule without terms. */
   readonly overlap?: { readonly workloads: string[]; readonly keys: string[] };
+  /** Replaces the number of votes that `release` needs. */
+  readonly releaseVotes?: number;
+  readonly isLeaverVoting?: boolean;
+  /** Adds a rule as `workload add visitor` names it. */
+  readonly hasVisitor?: boolean;
 }
 
 export const TENANT_MARKER = '--- # tenant shop\n';
@@ -160,7 +168,7 @@ function applyEdits(rules, choices: PolicyChoices): object {
 }
 
 export function policyText(choices: PolicyChoices): string {
-  const { revision, hasContractor, governs, issuer } = choices;
+  const { revision, hasContractor, governs, issuer, releaseVotes = VOTES_NEEDED } = choices;
   const signs = (workload: string, terms: object) => ({
     id: workload,
     workloads: [idOf(workload)],
@@ -191,7 +199,7 @@ export function policyText(choices: PolicyChoices): string {
     signs('branch', { id: 'branch-other-zone', networks: [`${ADDRESSES.otherZone}/32`] }),
     signs('nightly', { limits: [{ max: DAILY_MAX, per: 'day', zone: 'UTC', by: 'key' }] }),
     signs('trial', { limits: [{ max: LIFETIME_MAX, per: 'life', by: 'key' }] }),
-    signs('release', { quorum: quorumOfTwo }),
+    signs('release', releaseVotes === 0 ? {} : { quorum: { ...quorumOfTwo, approvals: releaseVotes } }),
     signs('firmware', {
       quorum: {
         any: [
@@ -262,6 +270,8 @@ export function policyText(choices: PolicyChoices): string {
   ];
   if (choices.hasStampRule)
     rules.push(signs('stamper', { id: 'stamps', keys: [KEYS.stamp], operations: ['sign-jwt'] }));
+  if (choices.hasVisitor)
+    rules.push({ id: 'workload.visitor.random', workloads: [idOf('visitor')], operations: ['random'] });
   const editedLimits = applyEdits(rules, choices);
   // The contractor loses access either with its rule, or through a deny rule.
   const isDenied = !hasContractor && revision % 2 === 0;
@@ -324,7 +334,11 @@ export function policyText(choices: PolicyChoices): string {
     governance: governs.includes('governance') ? quorum : undefined,
     tenants: [{ id: 'shop', owners: [idOf('tess')], workloads: [idOf('checkout')] }],
     roles: [{ id: 'readers', members: [idOf(LEAVER)], allow: { methods: ['Admin.ListFreezes'] } }],
-    groups: { security: SECURITY_TEAM, ciso: ['cy'], reviewers: ['cy', LEAVER] },
+    groups: {
+      security: choices.isLeaverVoting ? [...SECURITY_TEAM, LEAVER] : SECURITY_TEAM,
+      ciso: ['cy'],
+      reviewers: ['cy', LEAVER],
+    },
     approvers: Object.entries({ ...APPROVERS, [LEAVER]: LEAVERS_KEYS }).map(([id, { publicKey }]) => ({
       id,
       spiffeId: idOf(id),

@@ -41,8 +41,8 @@ const EFFECTS: [RegExp, (change: Change, ...words: string[]) => void][] = [
   [/^approvals approve (\S+)/, ({ model, person }, id) => model.approvals.voted(id, person)],
   [/^approvals (?:reject|withdraw) (\S+)/, ({ impose }, id) => impose(`close ${id}`)],
   [/^policy activate --hash (\S+)/, activatePolicy],
-  // The tenant's file is named after the policy that it leads to.
-  [/^tenants apply (\S+)\.yaml/, activatePolicy],
+  // The file is named after the policy that it leads to.
+  [/^(?:policy|tenants) apply (\S+)\.yaml/, activatePolicy],
   [/^cluster go-on/, ({ model }) => model.restrictions.doubtStored()],
   [/--reason|^approvals withdraw/, ({ model }) => model.approvals.forgetGrants()],
 ];

@@ -11,7 +11,7 @@ const GOVERNED = {
   lifecycle: new RegExp(
     `^keys (?:(?:rotate|prepare|activate|resume|destroy) ${KEY}|min-decrypt-version \\S+ --lower)`,
   ),
-  governance: /^(?:policy activate|tenants apply|cluster add|audit accept-gap) /,
+  governance: /^(?:policy activate|policy apply|tenants apply|cluster add|audit accept-gap) /,
 };
 
 /** Call this before recording the command's effects, because the previous policy governs a change of the policy. */
@@ -41,6 +41,6 @@ export function awaitedApprovals({ line, code, printed }: CommandResult): string
 /** What approvers sign: a policy's hash, or a command with its options. */
 function contentOf({ line, answer }: CommandResult): string {
   if (line.startsWith('policy propose')) return `activate ${answer?.policyHash}`;
-  const [, hash] = /^policy activate --hash (\S+)/.exec(line) ?? [];
+  const [, hash] = /^policy (?:activate --hash|apply) (sha256:\w+)/.exec(line) ?? [];
   return hash === undefined ? line.replace(/ --reason \S+/, '') : `activate ${hash}`;
 }
