@@ -331,7 +331,7 @@ describe('a departure', () => {
         ? [`Reload configuration, by ${FRANK}`, `Apply changed files, ${removal}`]
         : [`Reload configuration, ${removal}`];
       expect(changes.map((change) => change.replace(/^.*? UTC /, ''))).toEqual([
-        expect.stringContaining(`announced by ${FRANK}: ${GUS} left the role operators`),
+        expect.stringMatching(new RegExp(`, by ${FRANK}\\b.*${GUS} left the role operators`)),
         ...ofConfiguration,
         `Freeze workload ${GUS}, by ${FRANK}: ${LEAVING}`,
         `Freeze approver gus, by ${FRANK}: ${LEAVING}`,

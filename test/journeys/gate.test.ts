@@ -49,7 +49,7 @@ async function changePolicy(edit) {
   home.write('policy.yaml', home.read('.lastmile/policy.yaml'));
   const tutorial = openTutorial(home);
   tutorial.take('3.');
-  await tutorial.next('3.');
+  await tutorial.next('3.', { '--at-once': '--at-once --override' });
 }
 
 const installTrust = () => home.run('mkdir -p gate; cp *trust.yaml gate');

@@ -236,7 +236,7 @@ describe('on SoftHSM2', () => {
 
   it('removes a workload, keeps its key, and stops renewing its certificate', async () => {
     await guide('remove-access').follow('A workload');
-    expect((await site.as('orders').attempt(SIGN)).err).toContain('POLICY_DENIED');
+    expect((await site.as('orders').attempt(SIGN)).err).toContain('CREDENTIAL_FROZEN');
     expect(await site.run('lastmile keys show orders/jwt')).toContain('active');
     expect(await site.run('lastmile ca renew')).toMatch(/orders\.pem .*skipped/);
     await site.as('payments').run('sign payments/jwt /etc/os-release');

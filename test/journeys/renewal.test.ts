@@ -316,7 +316,7 @@ describe('two hosts of one workload', () => {
   });
 });
 
-it('needs one restart under governance, and ends a renewal only once the removal is approved', async () => {
+it("needs one restart under governance, and ends a removed workload's renewals before the votes", async () => {
   await add('first');
   await add('second');
   await broker.site.run("ssh-keygen -q -t ed25519 -N '' -f lead");
@@ -335,13 +335,8 @@ it('needs one restart under governance, and ends a renewal only once the removal
   await deployment.start();
   expect(await broker.json('ca auto-renew first second')).toMatchObject({ changed: false, nextSteps: [] });
 
-  const proposed = await broker.run('workload remove first');
-  await host.run(renewal('first'));
-  await broker.run(
-    `approvals approve ${/^approval: +(\S+)/m.exec(proposed)[1]} --ssh-key lead --yes --as lead`,
-  );
-  await broker.run(`policy activate --hash ${/--hash (\S+)/.exec(proposed)[1]} --reason approved`);
-  await broker.run('workload remove first');
+  expect(await broker.run('workload remove first')).toContain('rules to remove');
+  expect(await host.attempt(renewal('first'))).toMatchObject({ code: 1 });
   expect(await broker.json('ca auto-renew first --off')).toMatchObject({ changed: false });
   await host.run(renewal('second'));
 });

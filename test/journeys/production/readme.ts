@@ -2,16 +2,20 @@
 
 import { readFileSync } from 'node:fs';
 import { parse } from 'yaml';
-import { blocksOf } from '../../fakes/commands/guide.ts';
+import { blocksOf, commandsOf } from '../../fakes/commands/guide.ts';
 import { type Site, spiffeId } from '../harness/site.ts';
 
 const README = readFileSync(new URL('../../../README.md', import.meta.url), 'utf8');
 
 export const [WORKLOAD_ADD] = /^lastmile workload add orders .*/m.exec(README);
 
+export const [README_RULE] = parse(blocksOf(README).find(({ language }) => language === 'yaml').text);
+
+/** The commands that enrol the rule's approvers and write the rule. */
+export const RULE_COMMANDS = commandsOf(blocksOf(README).find(({ text }) => text.includes('--quorum')).text);
+
 /** Adds the README's rule for the workload `orders`, with one approver in each of its two teams. */
 export async function addReadmeRule(site: Site): Promise<void> {
-  const [rule] = parse(blocksOf(README).find(({ language }) => language === 'yaml').text);
   const groups = { security: ['sam'], engineering: ['eve'] };
   const approvers = [];
   for (const id of Object.values(groups).flat()) {
@@ -25,6 +29,11 @@ export async function addReadmeRule(site: Site): Promise<void> {
   }
   site.editPolicy((policy) => {
     Object.assign(policy, { groups, approvers });
-    policy.rules.push({ ...rule, workloads: [spiffeId('workload/orders')], keys: ['orders/jwt'] });
+    policy.rules.push({
+      ...README_RULE,
+      id: 'release-signing',
+      workloads: [spiffeId('workload/orders')],
+      keys: ['orders/jwt'],
+    });
   });
 }

@@ -14,11 +14,15 @@ export const DOMAIN = { 'spiffe://example.org': 'spiffe://prod.example' };
 
 export async function createHost(bin: string): Promise<Site> {
   const site = await Site.onOwnHost(bin);
+  prepareHost(site);
+  return site;
+}
+
+export function prepareHost(site: Site): void {
   // As with /root, the token worker cannot enter it.
   for (const name of ['root', 'offline']) mkdirSync(site.path(name), 0o700);
   site.env['HOME'] = site.path('root');
   site.env['LASTMILE_CA_PASSPHRASE_FILE'] = site.write('root/passphrase', 'the passphrase of the CA\n');
-  return site;
 }
 
 /** Opens the tutorial after its first step, in root's home directory. */

@@ -32,8 +32,7 @@ export function openTutorial(site: Site): Guide {
     'keys deactivate',
     'keys rotation roll-back',
     'config reload',
-    'policy propose',
-    'policy activate',
+    'policy apply',
     'public-key',
     'approvals approve',
     'audit bundle',
@@ -150,6 +149,7 @@ async function writePolicy(site: Site, guide: Guide, passkey: { credentialId: st
   for (const { alsoActsAs } of added.approvers) alsoActsAs.push({ ...link, value: alsoActsAs[0].value });
   added.rules.push(...parse(guide.take(GITLAB)));
   site.editPolicy((policy) => Object.assign(policy, added));
+  site.write('policy.yaml', site.read('.lastmile/policy.yaml'));
 }
 
 function writeRepository(sites: readonly Site[], guide: Guide): void {
