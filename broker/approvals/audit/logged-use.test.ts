@@ -450,7 +450,8 @@ describe('verifyApprovalUse by content type', () => {
   });
 
   it('binds a policy approval to the proposed hash and its proposer', async () => {
-    const text = 'in force: sha256:aa\nproposed: sha256:bb\n+ rule x\n';
+    const before = fixture.policy.hash;
+    const text = `in force: ${before}\nproposed: sha256:bb\n+ rule x\n`;
     const asked = approvalRequirement(undefined, {
       operation: 'policy.activate',
       key: '',
@@ -460,7 +461,7 @@ describe('verifyApprovalUse by content type', () => {
     const id = await fixture.ask(asked);
     await fixture.approve(id, 0, 1);
     const { record } = await fixture.service.take(asked);
-    const detail = { before: 'sha256:aa', after: 'sha256:bb', by: SETTLE, approval: record };
+    const detail = { before, after: 'sha256:bb', by: SETTLE, approval: record };
     const { leafIndex } = await fixture.log.append({
       kind: 'policy',
       subject: 'lastmile',

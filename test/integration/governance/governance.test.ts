@@ -210,14 +210,11 @@ describe('a proposed policy', () => {
     expect(back.metadata['approval']).not.toBe(approval?.id);
 
     const rival = await propose(withRule('unwanted'));
-    const stale = await lastmileJson<readonly { id: string; act: string }[]>(instance, [
+    const listed = await lastmileJson<readonly { id: string; act: string }[]>(instance, [
       ...['approvals', 'list', '--as', 'alice'],
     ]);
-    const from = stale.filter(({ act }) => act.includes(`in force: ${before}`)).map(({ id }) => id);
-    expect(from).toHaveLength(1);
-    expect(from).not.toContain(rival.approval);
-    // The stale request can still be approved, to no effect.
-    for (const person of [alice, bob]) await approve(instance, person, from[0] ?? '');
+    // The request that was made from the earlier policy has closed as outdated.
+    expect(listed.filter(({ act }) => act.includes(`in force: ${before}`))).toEqual([]);
     const still: LastmileError = await refusal(activate(rival.policyHash));
     expect(still.metadata['approval']).toBe(rival.approval);
   });
