@@ -16,24 +16,31 @@ interface KeyGain {
   readonly reason: string;
 }
 
-export function* newKeyUses(change: PolicyChange): Generator<Weakening> {
+/** @param loosened the rules with known looser terms, for which no second reason repeats that they allow more */
+export function* newKeyUses(change: PolicyChange, loosened: ReadonlySet<string>): Generator<Weakening> {
   const guarded = change.rules.filter(isGuarded);
   if (guarded.length === 0) return;
-  yield* gainsByKey(change);
+  yield* gainsByKey(change, loosened);
   for (const { keys, reason } of [...gainsByTwoRules(change), ...newOwners(change)]) {
     const affected = guarded.filter(({ rule }) => overlap(rule.keys, keys));
     yield* affected.map(({ rule }) => ({ rule: rule.id, reason }));
   }
 }
 
-function gainsByKey({ before, after, rules, parts, budget }: PolicyChange): Weakening[] {
+function gainsByKey(
+  { before, after, rules, parts, budget }: PolicyChange,
+  loosened: ReadonlySet<string>,
+): Weakening[] {
   const found: Weakening[] = [];
   const finderFor = (guarded: readonly ComparedRule[]): ChangeFinder =>
     new ChangeFinder(budget, (access, matching) => {
       if (!isNewUse(access)) return;
       // The voters of another workload's quorum have no say in who votes for this one.
       const affected = changesOnlyVotes(access) ? matching.filter(isGuarded) : guarded;
-      for (const { rule } of affected) found.push({ rule: rule.id, reason: accessLine(access) });
+      for (const { rule } of affected) {
+        const isKnown = loosened.has(rule.id) && access.widenedBy && access.rules.join() === rule.id;
+        if (!isKnown) found.push({ rule: rule.id, reason: accessLine(access) });
+      }
     });
   // A finder reports a change once, so only keys under the same quorums can share one.
   const finders = new Map<string, ChangeFinder>();

@@ -259,6 +259,12 @@ describe("a rule's quorum", () => {
     expect(rulesOf(beside(free()))).toEqual(['settles', 'free']);
   });
 
+  it('gives one reason for one new voter', () => {
+    expect(weakened({}, groups({ treasury: ['anna', 'ben', 'dan'] }))).toEqual([
+      'settles: dan becomes a voter',
+    ]);
+  });
+
   it('asks for each of two keys that one new rule opens', () => {
     const second = guarded({ id: 'second', keys: ['other'] });
     const opened = beside(second, free({ keys: ['**'], operations: ['decrypt'] }));

@@ -92,8 +92,9 @@ function changeOf(
 
 function* weakenings(change: PolicyChange): Generator<Weakening> {
   yield* weakerLifecycle(change);
-  yield* looserRules(change);
-  yield* newKeyUses(change);
+  const looser = [...looserRules(change)];
+  yield* looser;
+  yield* newKeyUses(change, new Set(looser.map(({ rule }) => rule)));
 }
 
 function firstReasons(found: readonly Weakening[]): string[] {
