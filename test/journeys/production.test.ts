@@ -143,8 +143,9 @@ describe('on SoftHSM2', () => {
     await site?.remove();
   });
 
+  // Later guides append rules to the policy, so `rules` must stay its last section. The first test enrols the approvers.
   it('the "Go to production" tutorial works as written and produces a valid signature', () =>
-    followTutorial(site, softHsmToken(site, 'payments', 0)));
+    followTutorial(site, softHsmToken(site, 'payments', 0), ['Require approvals']));
 
   it('the tutorial leaves no alert pending in Prometheus, and only because it accepted the standing risks', async () => {
     const prometheus = await startPrometheus(site.path('root'), site.broker!.metricsPort!);

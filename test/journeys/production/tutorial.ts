@@ -47,8 +47,9 @@ export async function openTutorial(site: Site, { module, profile, label, pin, en
     .without(SELF_RENEWAL);
 }
 
-export async function followTutorial(site: Site, token: Token): Promise<void> {
+export async function followTutorial(site: Site, token: Token, skipped: string[] = []): Promise<void> {
   const tutorial = await openTutorial(site, token);
+  for (const heading of skipped) tutorial.without(heading);
   expect(await tutorial.next('2.')).toContain(`HSM profile ${token.profile}.`);
   await site.run('rm ~/token.pin');
   // `--for systemd` would enable the listener.
