@@ -44,6 +44,12 @@ describe('a request with attached content', () => {
     }
     expect(await approve(contentProof(id, bytes))).toMatchObject({ approvals: 1 });
   });
+
+  it('accepts no vote, and says why, once the content is lost', async () => {
+    const id = await fixture.ask(approvalRequirement('', { content, attachment: bytes }));
+    fixture.db.sql('DELETE FROM approval_attachment').run();
+    expect((await failureOf(fixture.approve(id, 0))).message).toContain('no longer has the content');
+  });
 });
 
 it("stores the requester's justification outside the document that approvers sign, and keeps it across a restart", async () => {

@@ -60,7 +60,7 @@ it.each([
     .sql('UPDATE approval SET request_key = (SELECT request_key FROM approval WHERE id = ?) WHERE id = ?')
     .run(own, id);
   await fixture.restart();
-  expect((await failureOf(fixture.service.take(attached('sign')))).message).toContain(
-    'differs from the approved',
+  expect((await failureOf(fixture.service.take(attached('sign')))).message).toBe(
+    'the request differs from the approved one',
   );
 });

@@ -11,6 +11,7 @@ function serve({
 }) {
   const approvals = {
     approverOf: () => approver,
+    attachment: async () => Buffer.from('pay 100'),
     cursor: async () => 0,
     get: async (_id, who) => (who.approver ?? who.spiffeId) && view,
     history: vi.fn(async () => ({ views: [], isComplete: true })),
@@ -54,4 +55,12 @@ it("listing everyone's requests needs Approvals.List", async () => {
   const { approvals, call } = serve({ approver: 'bob' });
   await call('List', OTHER, ALL);
   expect(approvals.history.mock.lastCall[0]).toBe('bob');
+});
+
+it('gives a requester the content of its own key use, unless the rule denies it, and of no policy change', async () => {
+  const fetch = (operation: string, isAdmitted = true) =>
+    serve({ view: { act: { requester: API, operation } }, isAdmitted }).call('GetAttachment', API);
+  expect(Buffer.from(await fetch('sign')).toString()).toContain('pay 100');
+  await expect(fetch('sign', false)).rejects.toMatchObject(DENIED);
+  await expect(fetch('policy.activate')).rejects.toMatchObject(DENIED);
 });
