@@ -128,11 +128,12 @@ export function requireContent(id: string, content: Uint8Array | undefined, proo
       'REQUEST_INVALID',
       'the broker no longer has the content of the approval request: the requester must withdraw it and ask again',
     );
-  if (contentProof(id, content) !== proof)
+  if (contentProof(id, content) !== proof) {
     throw new Failure(
       'REQUEST_INVALID',
       'the approval request contains only the digest of its content: fetch and read the content, then approve with the content proof',
     );
+  }
 }
 
 /** Auditors and the startup check need the whole vote in its entry. @throws Failure REQUEST_INVALID */

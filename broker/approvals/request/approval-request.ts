@@ -437,8 +437,9 @@ function contentPart(
 ): { readonly rows: readonly (readonly [string, string])[]; readonly lines?: readonly string[] } {
   const inline = act.content.kind === 'attached' ? inlineContent(act.operation, attachment) : undefined;
   const content = inline ?? act.content;
-  if (content.kind === 'any')
+  if (content.kind === 'any') {
     return { rows: [['content', 'ANY: a standing grant for whatever the rule allows']] };
+  }
   const rows = (what: string) => [['content', what] as const, ['sha-256', hex(content.sha256)] as const];
   switch (content.kind) {
     case 'not-shown': {
@@ -446,10 +447,11 @@ function contentPart(
       return { rows: [['content', what], bareDigestRow(content.sha256, digest)] };
     }
     case 'attached':
-      if (attachment === undefined)
+      if (attachment === undefined) {
         return {
           rows: rows(`NOT AVAILABLE: ${content.bytes} bytes, kept for approvers until the request closes`),
         };
+      }
       return { rows: rows(`attached, ${content.bytes} bytes`), lines: [renderContent(attachment)] };
     case 'manifest':
       return { rows: rows(`a list of ${content.files} files, each to be signed once`) };

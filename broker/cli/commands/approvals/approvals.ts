@@ -190,8 +190,9 @@ function addShow(approvals: Command, context: CliContext): void {
       const content = await fetchContent(connect, attaching(approval));
       if (signingInput !== true) return { approval, content };
       // The document names its content only by a digest, which a signer cannot judge.
-      if (hasAttachment(parseDocument(approval).content))
+      if (hasAttachment(parseDocument(approval).content)) {
         await write(context.stderr, requestText(approval, content));
+      }
       await writeOutput(context, undefined, [Buffer.from(approval.act)], 0o600);
       return undefined;
     },
@@ -281,8 +282,9 @@ function addApprove(approvals: Command, context: CliContext): void {
       const approval = await get(connect, id);
       const content = await reviewedContent(connect, context, attaching(approval), flags.attachment);
       // With --signature the document is already signed, but its content has not been seen here.
-      if (flags.signature === undefined || content !== undefined)
+      if (flags.signature === undefined || content !== undefined) {
         await write(context.stderr, requestText(approval, content));
+      }
       if (flags.signature === undefined) {
         await confirm(context, {
           isAgreed: flags.yes === true,

@@ -53,10 +53,12 @@ export async function requireContent(
   const content = await fetchContent(connect, request);
   if (content !== undefined) return content;
   const { state, act } = request;
-  if (!hasAttachment(act.content))
+  if (!hasAttachment(act.content)) {
     throw new CliError(EXIT.usage, 'the request has no attachment: its content is inline');
-  if (state !== 'open' && state !== 'approved')
+  }
+  if (state !== 'open' && state !== 'approved') {
     throw new CliError(EXIT.failed, `the request is already ${state}, so its content is deleted`);
+  }
   throw new CliError(
     EXIT.failed,
     'the broker does not have the content of the request, or you may not read it',
