@@ -455,6 +455,7 @@ describe('verifyApprovalUse by content type', () => {
     const asked = approvalRequirement(undefined, {
       operation: 'policy.activate',
       key: '',
+      catalogEntry: '',
       algorithm: '',
       content: { kind: 'shown', type: 'policy', text, sha256: sha256(text) },
     });

@@ -12,7 +12,6 @@ import {
   requireApprovals,
   withApproval,
 } from '../../approvals/governed-change.ts';
-import { commandName } from '../../common/command-hint.ts';
 import { Failure } from '../../common/errors/failure.ts';
 import type { Weakening } from '../../state/tables/activation-rows.ts';
 import { policyHash } from './history.ts';
@@ -60,7 +59,7 @@ export function requireCurrentBase(base: string | undefined, active: string): vo
   if (!base || base === active) return;
   throw new Failure(
     'CONFLICT',
-    `this change is outdated, and would undo a later one: it was made from ${base}, but ${active} is active now; make the change again, starting from ${commandName('policy show')}`,
+    `this change is outdated, and would undo a later one: it was made from ${base}, but ${active} is active now; make the change again`,
     { because: 'proposal-outdated' },
   );
 }
