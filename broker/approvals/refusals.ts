@@ -123,11 +123,12 @@ export function requireReason(reason: string): void {
 
 /** Requires proof that the approver fetched the content, not just its digest. @throws Failure REQUEST_INVALID */
 export function requireContent(id: string, content: Uint8Array | undefined, proof: string): void {
-  if (content === undefined)
+  if (content === undefined) {
     throw new Failure(
       'REQUEST_INVALID',
       'the broker no longer has the content of the approval request: the requester must withdraw it and ask again',
     );
+  }
   if (contentProof(id, content) !== proof) {
     throw new Failure(
       'REQUEST_INVALID',
