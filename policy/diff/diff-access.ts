@@ -113,8 +113,9 @@ export function* changedKeyClasses(
   parts: readonly PartChange[],
   budget: SearchBudget,
 ): Generator<KeyClass> {
-  for (const names of nameClasses(keyPatterns(policies, rules, parts), 1, budget))
+  for (const names of nameClasses(keyPatterns(policies, rules, parts), 1, budget)) {
     yield keyClass(policies, names);
+  }
 }
 
 /** Lists every pattern that can make a policy treat two keys differently. */

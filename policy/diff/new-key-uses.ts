@@ -97,8 +97,8 @@ function changesOnlyVotes({ widenedBy }: AccessChange): boolean {
 function* gainsByTwoRules({ before, after }: PolicyChange): Generator<KeyGain> {
   const combined = new Set(newlyCombinedRules(before, after).found);
   for (const { id, keys } of [...before.loaded.rules, ...after.loaded.rules]) {
-    if (combined.has(id))
-      yield { keys, reason: `the rule ${id} may newly allow a delegated request or a migration` };
+    if (!combined.has(id)) continue;
+    yield { keys, reason: `the rule ${id} may newly allow a delegated request or a migration` };
   }
   for (const { was, freed } of freedRawDecryption(before, after)) {
     yield {

@@ -47,22 +47,32 @@ export function* weakerLifecycle(change: PolicyChange): Generator<Weakening> {
     const old = guardsOf(change, 'before', matches);
     const next = guardsOf(change, 'after', matches);
     for (const [step, guards] of old) {
-      const heirs = next.get(step) ?? [];
       for (const was of guards) {
-        // A step with several rules needs them all or is refused, so one strong heir is enough.
-        if (heirs.some((heir) => reasonsOf(was, heir).length === 0)) continue;
-        const { rule } = was;
-        const [heir] = heirs;
-        if (heir === undefined) yield { rule, reason: `${step} no longer needs its votes` };
-        else if (heir.rule === rule) yield* reasonsOf(was, heir).map((reason) => ({ rule, reason }));
-        else yield { rule, reason: `${step} needs the votes of ${heir.rule} instead` };
+        const reasons = lostStep(step, was, next.get(step) ?? [], reasonsOf);
+        yield* reasons.map((reason) => ({ rule: was.rule, reason }));
       }
     }
-    if (matches.every(({ source }) => source !== undefined)) continue;
-    for (const { rule } of old.get('Admin.RotateKey') ?? []) {
-      yield { rule, reason: 'a new or shorter schedule rotates its keys without votes' };
-    }
+    if (matches.some(({ source }) => source === undefined)) yield* bypassedBySchedule(old);
   }
+}
+
+function lostStep(
+  step: string,
+  was: Guard,
+  heirs: readonly Guard[],
+  reasonsOf: (was: Guard, heir: Guard) => string[],
+): string[] {
+  // A step with several rules needs them all or is refused, so one strong heir is enough.
+  if (heirs.some((heir) => reasonsOf(was, heir).length === 0)) return [];
+  const [heir] = heirs;
+  if (heir === undefined) return [`${step} no longer needs its votes`];
+  if (heir.rule !== was.rule) return [`${step} needs the votes of ${heir.rule} instead`];
+  return reasonsOf(was, heir);
+}
+
+function bypassedBySchedule(old: Guards): Weakening[] {
+  const reason = 'a new or shorter schedule rotates its keys without votes';
+  return (old.get('Admin.RotateKey') ?? []).map(({ rule }) => ({ rule, reason }));
 }
 
 function keyPatterns(change: PolicyChange): KeyPattern[] {
