@@ -274,8 +274,9 @@ function withoutRequestValue(message: string, expression: string): string {
 }
 
 function evaluationErrorMessage(error: unknown, expression: string): string {
-  if (error instanceof EvaluationError || error instanceof CelTypeError)
+  if (error instanceof EvaluationError || error instanceof CelTypeError) {
     return sanitizeMessage(withoutRequestValue(error.summary, expression));
+  }
   if (error instanceof FactsError || error instanceof PatternStepsError) {
     return sanitizeMessage(error.message);
   }

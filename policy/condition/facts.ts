@@ -120,6 +120,7 @@ export class ConnectionFacts {
 
 /** False if the facts exceed a bound, so that every expression that reads any of them fails. */
 export function areReadable(facts: Facts): boolean {
+  if (weightOf(facts, 0) <= MAX_FACT_STRING) return true;
   try {
     new FactsCopy().map(facts, 0);
     return true;
@@ -127,6 +128,18 @@ export function areReadable(facts: Facts): boolean {
     if (error instanceof FactsError) return false;
     throw error;
   }
+}
+
+/** Exceeds `MAX_FACT_STRING` for all facts that are too long, too wide or too deep. It costs less than a copy. */
+function weightOf(value: FactValue, depth: number): number {
+  if (depth > MAX_FACT_DEPTH) return Number.POSITIVE_INFINITY;
+  let weight = MAX_FACT_STRING / MAX_FACT_ENTRIES;
+  if (typeof value === 'string') return weight + value.length;
+  if (typeof value !== 'object' || value === null) return weight;
+  for (const name of Object.keys(value)) {
+    weight += name.length + weightOf((value as Facts)[name] ?? null, depth + 1);
+  }
+  return weight;
 }
 
 function boundedText(text: string): string {

@@ -28,7 +28,12 @@ export function contentReadersOf(
       .getOrInsertComputed(parts, () => new Map())
       .getOrInsertComputed(operation, () => readsOf(parts, operation));
     const { limits, guards } = parts;
-    readers.push({ rule: id, reads, mayApply: mayApply(parts, context), counters: [...limits, ...guards] });
+    readers.push({
+      rule: id,
+      reads,
+      mayApply: mayApply(parts, context),
+      counters: guards.length === 0 ? limits : [...limits, ...guards],
+    });
   }
   return readers;
 }
@@ -52,6 +57,6 @@ function readsOf(parts: DynamicParts, operation: Operation): ContentRead[] {
 function mayApply({ schedule, observeUntil, typed }: DynamicParts, context: EvaluationContext): boolean {
   // A dry run lifts the rule's dates.
   if (observeUntil === undefined && excludesTime(schedule, context)) return false;
-  const listed = typed.dsse ? { dsse: { ...typed.dsse, subjects: undefined } } : {};
-  return !excludesContent({ ...typed, ...listed }, context.decisionInputs?.typed);
+  const lists = typed.dsse ? { ...typed, dsse: { ...typed.dsse, subjects: undefined } } : typed;
+  return !excludesContent(lists, context.decisionInputs?.typed);
 }

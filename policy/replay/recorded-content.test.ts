@@ -205,11 +205,14 @@ describe('replaying an entry that lacks claims', () => {
     expect(simulate(limited, entryOf(PLAIN, {}))).toMatchObject({ stillAllowed: 1 });
   });
 
-  it('does not judge a condition that failed on the size of a claim that it does not read', () => {
-    const entry = entryOf(SCOPED, { scope: 'pay', blob: 'x'.repeat(9000) });
-    expect(entry.decision).toBe('deny');
-    expect(simulate(SCOPED, entry)).toMatchObject({ nowAllowed: 0, lackingContent: 1 });
-  });
+  it.each([{ blob: 'x'.repeat(9000) }, { groups: Array(257).fill('') }])(
+    'does not judge a condition that failed on the size of a claim that it does not read (%#)',
+    (large) => {
+      const entry = entryOf(SCOPED, { scope: 'pay', ...large });
+      expect(entry.decision).toBe('deny');
+      expect(simulate(SCOPED, entry)).toMatchObject({ nowAllowed: 0, lackingContent: 1 });
+    },
+  );
 
   it('does not judge content that was never parsed, because its caller had no rule', () => {
     const { inputs, ...entry } = entryOf(policyOf(rule({ keys: ['app/other'] })));

@@ -43,7 +43,7 @@ const PERSONAL_CLAIMS: ReadonlySet<string> = new Set(
   `address birthdate email family_name gender given_name middle_name name nickname
   phone_number picture preferred_username profile website`.split(/\s+/),
 );
-const ALL_MEMBERS = valueAt([MEMBERS]);
+const ALL_MEMBERS: readonly ContentRead[] = [valueAt([MEMBERS])];
 const OTHER_NAMES = '*';
 /** For `lacks`: the facts of a JWT of which only the fixed fields are known. */
 export const NO_PRIVATE_CLAIMS = { [OTHER_NAMES]: OTHERS } as const;
@@ -74,9 +74,8 @@ class Selection {
   ofContent(facts: Facts, reads: readonly ContentRead[]): InputValue | undefined {
     // A certificate's entry is the record of what the CA issued.
     if (this.#type === 'x509' || this.#type === 'ssh') return encodeFact(facts, 0);
-    const all = this.#type === 'dsse' ? [...DSSE_READS, ...reads] : [...reads];
-    if (reads.some((read) => readsAllAt(read, 0))) all.push(ALL_MEMBERS);
-    return this.#ofObject(facts, all, 0);
+    if (reads.some((read) => readsAllAt(read, 0))) return this.#ofObject(facts, ALL_MEMBERS, 0);
+    return this.#ofObject(facts, this.#type === 'dsse' ? [...DSSE_READS, ...reads] : reads, 0);
   }
 
   /** @param reads those whose first `depth` steps lead to `value` */
@@ -99,27 +98,25 @@ class Selection {
 
   #ofObject(object: Facts, reads: readonly ContentRead[], depth: number): InputValue | undefined {
     const isClaims = depth === 0 && this.#type === 'jwt';
-    const members: [string, InputValue][] = [];
+    const members: Record<string, InputValue> = {};
     let hasOthers = false;
-    for (const [name, value] of Object.entries(object)) {
-      const own = reads.filter(({ path }) => selectsMember(path[depth], name));
-      if (own.length === 0 && !(isClaims && JWT_FIELDS.has(name))) {
+    for (const name of Object.keys(object)) {
+      const isFixed = isClaims && JWT_FIELDS.has(name);
+      const own = isFixed ? ALL_MEMBERS : reads.filter(({ path }) => selectsMember(path[depth], name));
+      if (own.length === 0) {
         hasOthers = true;
         continue;
       }
-      const encoded = isClaims ? this.#ofClaim(name, value, own) : this.#of(value, own, depth + 1);
-      if (encoded === undefined || !name.isWellFormed()) return undefined;
-      members.push([name, encoded]);
+      const isPersonal = isClaims && PERSONAL_CLAIMS.has(name);
+      const encoded = isPersonal ? this.#withheld() : this.#of(object[name] ?? null, own, depth + 1);
+      if (encoded === undefined || !isEncodable(name)) return undefined;
+      members[name] = encoded;
     }
-    if (!hasOthers) return Object.fromEntries(members);
+    if (!hasOthers) return members;
     this.isPartial = true;
-    const absent = absentNames(object, reads, depth).map((name) => [name, ABSENT]);
-    return Object.fromEntries([...members, ...absent, [OTHER_NAMES, OTHERS]]);
-  }
-
-  #ofClaim(name: string, value: FactValue, reads: readonly ContentRead[]): InputValue | undefined {
-    if (JWT_FIELDS.has(name)) return encodeFact(value, 1);
-    return PERSONAL_CLAIMS.has(name) ? this.#withheld() : this.#of(value, reads, 1);
+    for (const name of absentNames(object, reads, depth)) members[name] = ABSENT;
+    members[OTHER_NAMES] = OTHERS;
+    return members;
   }
 
   #withheld(): InputValue {
@@ -128,11 +125,16 @@ class Selection {
   }
 }
 
+/** Assigning `__proto__` would set the prototype. */
+function isEncodable(name: string): boolean {
+  return name !== '__proto__' && name.isWellFormed();
+}
+
 function absentNames(object: Facts, reads: readonly ContentRead[], depth: number): string[] {
   return reads
     .map(({ path }) => path[depth])
     .filter((step) => typeof step === 'string')
-    .filter((name) => name.isWellFormed() && !Object.hasOwn(object, name));
+    .filter((name) => isEncodable(name) && !Object.hasOwn(object, name));
 }
 
 function readsAllAt({ path, needs }: ContentRead, depth: number): boolean {

@@ -39,9 +39,11 @@ export function nameLists(typed: TypedConstraints): (readonly string[] | undefin
 /** True if, for one of the rule's lists, the content has names and none of them is listed. */
 export function excludesContent(typed: TypedConstraints, content: DecisionInputs['typed']): boolean {
   return LISTS.some((list) => {
+    if (content?.type !== list.type) return false;
     const patterns = list.patterns(typed);
-    if (patterns === undefined || content?.type !== list.type) return false;
-    const names: unknown[] = [list.names(content.facts)].flat();
+    if (patterns === undefined) return false;
+    const found = list.names(content.facts);
+    const names: unknown[] = Array.isArray(found) ? found : [found];
     const isOther = (name: unknown): boolean =>
       typeof name === 'string' && !patterns.some((pattern) => matchesText(pattern, name));
     return names.length > 0 && names.every(isOther);

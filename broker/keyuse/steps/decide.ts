@@ -39,8 +39,11 @@ export function evaluate(
 /** Returns what the rules that could apply to the use read of its typed content. Its entry holds those parts. */
 export function contentReadBy(parts: StepParts, use: Use): readonly ContentRead[] {
   if (use.decisionInputs.typed === undefined) return [];
-  const readers = parts.policy().contentReaders(queryOf(parts, use, use.decisionInputs));
-  return readers.flatMap(({ reads, mayApply }) => (mayApply ? reads : []));
+  const all: ContentRead[] = [];
+  for (const { reads, mayApply } of parts.policy().contentReaders(queryOf(parts, use, use.decisionInputs))) {
+    if (mayApply) all.push(...reads);
+  }
+  return all;
 }
 
 /** False for a request that is audited under another name, such as a lookup, because no rule decides it. */
