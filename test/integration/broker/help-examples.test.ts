@@ -227,6 +227,10 @@ const BEFORE: Readonly<Record<string, () => Promise<void> | void>> = {
     const request = 'req -new -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=erin';
     execFileSync('openssl', words(`${request} -keyout erin.key -out erin.csr`), { cwd, stdio: 'ignore' });
   },
+  'lastmile client add sam': () =>
+    void execFileSync('ssh-keygen', ['-q', '-t', 'ed25519', '-N', '', '-f', join(cwd, 'sam.key')]),
+  // The later examples replace the policy, which would need this quorum's votes.
+  'lastmile workload add release': () => void here.set('security=1,engineering=1', 'treasury=2 --dry-run'),
   'lastmile freeze claim': async () => {
     await editYaml(treasury.instance, (yaml) =>
       yaml.setIn(['attestation', 'hardware'], [{ name: 'fleet', type: 'nitro', pcrs: [7] }]),

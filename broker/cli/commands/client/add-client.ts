@@ -39,12 +39,13 @@ import {
   withoutPrivateKeys,
 } from '../workload/client-files.ts';
 import { clientAddresses, operatorSettings } from '../workload/connection-settings.ts';
+import { existingAccess } from '../workload/existing-access.ts';
 import { type ClientFlags, DRY_RUN_TEXT } from '../workload/flags.ts';
 import { refuseFrozenKey, suppliedKey } from '../workload/frozen-key.ts';
 import { type Instance, openInstance, type PolicyChange, planPolicy } from '../workload/instance.ts';
 import { type GivenKey, readGivenKey } from './approver-key-file.ts';
 import { type Addition, planEnrolment } from './enrolment.ts';
-import { BACKUPS_ROLE, existingAccess, planRoleGrant } from './role-grant.ts';
+import { BACKUPS_ROLE, planRoleGrant } from './role-grant.ts';
 
 const BOOTSTRAP_BUNDLE = 'svid/svid_bundle.pem';
 const NO_PERMISSIONS = 'It has no permissions until a rule or role matches it.';
@@ -217,7 +218,7 @@ function chooseIdentity(
   const { roles, isNamed } = existingAccess(instance, spiffeId);
   // The first administrator's profile is called `operator`, so a free name does not show that its ID is free.
   const isDefault = (flags.spiffeId ?? inFiles) === undefined;
-  if (isDefault && isNamed && needsFiles)
+  if (isDefault && isNamed && needsFiles) {
     throw new CliError(
       EXIT.failed,
       `${spiffeId} is already in use, and the new certificate would get its rights`,
@@ -225,6 +226,7 @@ function chooseIdentity(
         advice: `choose another name; or, for the same person, add --spiffe-id ${spiffeId}`,
       },
     );
+  }
   return { spiffeId, roles };
 }
 

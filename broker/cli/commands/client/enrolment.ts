@@ -40,8 +40,9 @@ export function planEnrolment(instance: Instance, person: Person, groupIds: read
   const { id, keys } = approver;
   const additions: Addition[] = [];
   if (old === undefined) additions.push([['approvers', approvers.length], approver]);
-  else if (approver !== old)
+  else if (approver !== old) {
     additions.push([['approvers', approvers.indexOf(old), 'keys', old.keys.length], keys.at(-1)]);
+  }
   const memberships: string[] = [];
   for (const group of groupIds) {
     const members = groups.get(group) ?? [];

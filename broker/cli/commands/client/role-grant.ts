@@ -2,13 +2,12 @@
 
 import { loadPolicy } from '../../../../policy/load/load.ts';
 import { ADMINISTRATORS_ROLE } from '../../../../policy/load/load-roles.ts';
-import { parseSpiffeIdPattern, patternsOverlap } from '../../../../policy/rule/pattern.ts';
 import { AUDITOR_METHODS, OPERATOR_METHODS } from '../../../../policy/schema/standard-roles.ts';
 import { formatYaml } from '../../../../policy/source/edit.ts';
 import { lastmile } from '../../../common/command-hint.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import { parseConfig } from '../../../server/config/config.ts';
-import { loadedPolicy, requireValidEdit } from '../../input/policy-file.ts';
+import { requireValidEdit } from '../../input/policy-file.ts';
 import { draftConfig } from '../workload/config-draft.ts';
 import {
   changeConfig,
@@ -45,20 +44,6 @@ const STANDARD_ROLES = new Map([
   ['auditors', AUDITOR_METHODS],
   [BACKUPS_ROLE, ['Admin.SnapshotState']],
 ]);
-
-/** Returns the roles that the ID already has, and whether anything names it without a wildcard. */
-export function existingAccess(
-  { config, policy }: Instance,
-  spiffeId: string,
-): { roles: string[]; isNamed: boolean } {
-  const { policy: file, administrators, trustDomain } = config;
-  const { loaded } = loadedPolicy(policy, { file, administrators, trustDomain, isInForce: true });
-  const id = parseSpiffeIdPattern(spiffeId);
-  const roles = loaded.roles.filter(({ members }) => members.some((one) => patternsOverlap(one, id)));
-  const isMember = roles.some(({ members }) => members.some(({ text }) => text === spiffeId));
-  const isApprover = loaded.approvers.some((one) => one.spiffeId === spiffeId);
-  return { roles: roles.map((role) => role.id), isNamed: isMember || isApprover };
-}
 
 export async function planRoleGrant(instance: Instance, id: string, spiffeId: string): Promise<RoleGrant> {
   if (id === ADMINISTRATORS_ROLE) return await planAdministrator(instance, spiffeId);

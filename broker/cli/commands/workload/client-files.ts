@@ -29,7 +29,7 @@ import { openTrustedCa, readCertificate, spiffeIdIn } from '../ca/authority/iden
 import { type OwnCa, parsed } from '../ca/authority/own-ca.ts';
 import { type Addresses, configuredSettings, isLocal } from './connection-settings.ts';
 import type { AddFlags, FileFlags } from './flags.ts';
-import { readableFreezes, refuseFrozenKey, suppliedKey } from './frozen-key.ts';
+import { readableFreezes, refuseFrozenKey, type SuppliedKey, suppliedKey } from './frozen-key.ts';
 import type { Instance } from './instance.ts';
 import { podFiles, podSteps, serviceAddress } from './pod-files.ts';
 import { planDiscard, removedFiles } from './removed-files.ts';
@@ -200,33 +200,21 @@ export async function planClientFiles(
   }
   const trustBundle = (): string => bundleSource(context, flags, operator);
   const needsCertificate = Boolean(existing ? existing.certificate : !external) && !hasCertificate;
-  const supplied =
-    needsCertificate && (csr || removed.length === 0) ? await suppliedKey(key, csr) : undefined;
-  if (supplied) await refuseFrozenKey(context, async () => ({ freezes }), supplied);
+  const supplied = needsCertificate ? await keyToCertify(context, client, key, csr) : undefined;
   const discard = await planDiscard(removed, key, supplied);
   const usesDevelopmentCa =
     addresses && !flags.caDir && !instance.remote && existsSync(join(directory, 'pki/ca.key'));
-  async function issue(): Promise<Files> {
-    const ca = usesDevelopmentCa
-      ? await developmentCa(directory)
-      : await openTrustedCa(context, flags, trustBundle());
-    const earliest = await awaitEarliestStart(freezes, spiffeId);
-    const spki = supplied?.publicKey.export({ type: 'spki', format: 'der' });
-    const issued = await ca.issue({ spiffeId, spki, earliest });
-    return [
-      ...(issued.key === undefined ? [] : [[key, issued.key] as const]),
-      [certificate, issued.certificate],
-    ];
-  }
+  const openIssuer = () =>
+    usesDevelopmentCa ? developmentCa(directory) : openTrustedCa(context, flags, trustBundle());
   async function create(...others: Files): Promise<void> {
-    const issued = needsCertificate ? await issue() : [];
+    const issued = needsCertificate
+      ? await issueFiles(await openIssuer(), client, { certificate, key }, supplied)
+      : [];
     await discard();
     await writeFiles([...issued, ...others]);
   }
   if (existing) {
-    const listed = [existing.target, existing.control, existing.controls?.join(',')];
-    if (flags.target !== undefined && !listed.includes(flags.target))
-      throw new CliError(EXIT.failed, `${profile} has another target: edit it there, or omit --target`);
+    requireSameTarget(existing, flags.target);
     // An interrupted run leaves no profile, so this key may belong to a frozen certificate.
     if (needsCertificate && !csr && pemSourceExists(key)) {
       throw new CliError(
@@ -284,6 +272,11 @@ export async function planClientFiles(
   };
 }
 
+function requireSameTarget({ file, target, control, controls }: Profile, given: string | undefined): void {
+  if (given === undefined || [target, control, controls?.join(',')].includes(given)) return;
+  throw new CliError(EXIT.failed, `${file} has another target: edit it there, or omit --target`);
+}
+
 /** A new file must not get a secret as its name. */
 function requireCreatable(profile: Profile, needsCertificate: boolean): void {
   if (!needsCertificate) return;
@@ -294,6 +287,36 @@ function requireCreatable(profile: Profile, needsCertificate: boolean): void {
       throw new CliError(EXIT.usage, `${profile.file}: ${field}: ${NAMES_NO_FILE}`);
     }
   }
+}
+
+/** Returns undefined if the command generates the key. @throws CliError if the key is frozen */
+async function keyToCertify(
+  context: CliContext,
+  { freezes, removed }: ClientPast,
+  keyFile: string,
+  csr: Buffer | undefined,
+): Promise<SuppliedKey | undefined> {
+  if (csr === undefined && removed.length > 0) return undefined;
+  const supplied = await suppliedKey(keyFile, csr);
+  if (supplied) await refuseFrozenKey(context, async () => ({ freezes }), supplied);
+  return supplied;
+}
+
+/** Dates the certificate after any cut-off. */
+async function issueFiles(
+  ca: Pick<OwnCa, 'issue'>,
+  { spiffeId, freezes }: Client,
+  paths: Record<'certificate' | 'key', string>,
+  supplied: SuppliedKey | undefined,
+): Promise<Files> {
+  const earliest = await awaitEarliestStart(freezes, spiffeId);
+  const spki = supplied?.publicKey.export({ type: 'spki', format: 'der' });
+  const { certificate, key } = await ca.issue({ spiffeId, spki, earliest });
+  if (key === undefined) return [[paths.certificate, certificate]];
+  return [
+    [paths.key, key],
+    [paths.certificate, certificate],
+  ];
 }
 
 async function developmentCa(directory: string): Promise<Pick<OwnCa, 'issue'>> {

@@ -2,8 +2,8 @@
 
 import { profileNames } from '../../../client/profile/profile-file.ts';
 import { CUT_OFF, cutOffSubject } from '../../../state/cut-offs.ts';
-import { existingAccess } from '../client/role-grant.ts';
 import { findProfile, profileIdentity } from './client-files.ts';
+import { existingAccess } from './existing-access.ts';
 import { type Instance, rulePrefix } from './instance.ts';
 import { lastRemoval, ownCertificate } from './removed-files.ts';
 

@@ -26,13 +26,7 @@ export async function removeWorkload(
   { args: { name }, flags, context }: Input<{ name: string }, RemoveFlags>,
 ): Promise<Answer> {
   const instance = await openInstance(context, flags.instance, client);
-  const own = instance.rules.filter(({ id, effect }) => id.startsWith(rulePrefix(name)) && effect !== 'deny');
-  const spiffeId = own[0]?.workloads[0] ?? profileIdentity(instance, name);
-  if (!spiffeId)
-    throw new CliError(EXIT.failed, `no rule or client profile identifies a workload named ${name}`);
-  const shared = own.find(({ workloads }) => workloads.some((id) => id !== spiffeId || id.includes('*')));
-  if (shared)
-    throw new CliError(EXIT.failed, `the rule ${shared.id} now covers other workloads too: edit it by hand`);
+  const { own, spiffeId } = findWorkload(instance, name);
   const rules = own.map(({ id }) => id);
   const change = await planPolicy(instance, (text) =>
     withoutRules(withoutAlternatives(text, instance.rules, rules), instance, own),
@@ -58,15 +52,10 @@ export async function removeWorkload(
     gainsField(gains),
     ['certificates', endCertificates && "end permanently, if Lastmile's CAs issued them"],
     ['renewal', renews ? 'turn off' : undefined],
-    [
-      'kept',
-      isSole
-        ? 'its keys'
-        : `its keys and certificates, because its ID is shared with ${sharedWith.join(', ')}`,
-    ],
+    ['kept', keptText(sharedWith)],
   ]);
   const endsCertificates = endCertificates !== undefined;
-  const changed = rules.length > 0 || renews || endsCertificates;
+  const changed = [rules.length, renews, endsCertificates].some(Boolean);
   const isBlocked = isSole && ownCertificate(findProfile(instance, name)?.certificate) !== undefined;
   const freeze = isBlocked
     ? ''
@@ -96,6 +85,22 @@ export async function removeWorkload(
       requireDelivered(instance, steps);
     },
   };
+}
+
+function findWorkload(instance: Instance, name: string): { own: Instance['rules']; spiffeId: string } {
+  const own = instance.rules.filter(({ id, effect }) => id.startsWith(rulePrefix(name)) && effect !== 'deny');
+  const spiffeId = own[0]?.workloads[0] ?? profileIdentity(instance, name);
+  if (!spiffeId)
+    throw new CliError(EXIT.failed, `no rule or client profile identifies a workload named ${name}`);
+  const shared = own.find(({ workloads }) => workloads.some((id) => id !== spiffeId || id.includes('*')));
+  if (shared)
+    throw new CliError(EXIT.failed, `the rule ${shared.id} now covers other workloads too: edit it by hand`);
+  return { own, spiffeId };
+}
+
+function keptText(sharedWith: readonly string[]): string {
+  if (sharedWith.length === 0) return 'its keys';
+  return `its keys and certificates, because its ID is shared with ${sharedWith.join(', ')}`;
 }
 
 async function endRenewal(instance: Instance, spiffeId: string): Promise<void> {

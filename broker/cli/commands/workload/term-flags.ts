@@ -29,8 +29,9 @@ function seatsIn(text: string): Seats {
 
 function addSeats(text: string, earlier: Seats[] = []): Seats[] {
   const all = [...earlier, ...text.split(',').map(seatsIn)];
-  if (new Set(all.map(({ of }) => of)).size < all.length)
+  if (new Set(all.map(({ of }) => of)).size < all.length) {
     throw new InvalidArgumentError('Name each group once.');
+  }
   return all;
 }
 
