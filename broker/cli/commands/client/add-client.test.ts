@@ -290,6 +290,19 @@ describe('--group', () => {
     expect(policy().approvers).toEqual([{ ...approver, keys: [ssh, passkey] }]);
   });
 
+  it('issues no certificate for an identity from single sign-on', async () => {
+    appendFileSync(
+      at('lastmile.yaml'),
+      'people_ca: { file: people.pem, prefix: spiffe://example.org/sso }\n',
+    );
+    const spiffeId = 'spiffe://example.org/sso/u1';
+    expect(await add(`--group security --ssh-key ssh.pub --spiffe-id ${spiffeId}`)).toMatchObject({
+      code: 0,
+    });
+    expect(policy().approvers).toEqual([{ ...approver, spiffeId }]);
+    expect(existsSync(at('client/erin.pem'))).toBe(false);
+  });
+
   it('takes a key for JWS votes in PEM', async () => {
     const key = createPublicKey(readFileSync(cli.path('erin.key')));
     writeFileSync(cli.path('erin.pub'), key.export({ type: 'spki', format: 'pem' }));

@@ -274,3 +274,25 @@ it('removes a named limit with the last rule that lists it, and keeps one that a
   cli.answersPolicy(readFileSync(POLICY));
   expect(await run('workload remove app --dry-run')).toMatchObject({ code: 0 });
 });
+
+it.each([
+  ['a JWT', APP, { evidence: { from: 'file', path: 'token' }, key: 'app.key' }],
+  ['an ID of another trust domain', 'spiffe://partner.example/app', { workloadApi: true }],
+])('removal stores no cut-off for a workload with %s', async (_what, spiffeId, identity) => {
+  const profile = cli.path('.lastmile/client/app.json');
+  writeFileSync(profile, JSON.stringify({ spiffeId, ...identity }));
+  onTestFinished(() => rmSync(profile));
+  activate({ ...RULE, workloads: [spiffeId] });
+  expect(JSON.parse((await run('workload remove app --json')).out).endsCertificates).toBe(false);
+});
+
+it('removal ends the certificates before it proposes anything, and not in a dry run', async () => {
+  activate(RULE);
+  const frozen: unknown[] = [];
+  cli.broker.answers.set('Freeze', (request) => ({ log: { leafIndex: frozen.push(request.subject) } }));
+  cli.broker.answers.delete('ProposePolicy');
+  await run('workload remove app --dry-run');
+  expect(frozen).toEqual([]);
+  expect((await run('workload remove app')).code).toBe(1);
+  expect(frozen).toEqual([expect.stringContaining(`${APP}@`)]);
+});

@@ -129,8 +129,10 @@ export const CLIENT_OPTIONS = {
   ...CA_OPTIONS,
 } as const;
 
+export const REMOVE_OPTIONS = { ...AT_ONCE, ...DRY_RUN } as const;
+
 export type AddFlags = ConnectionFlags & FlagsOf<typeof ADD_OPTIONS>;
-export type RemoveFlags = ConnectionFlags & FlagsOf<typeof DRY_RUN>;
+export type RemoveFlags = ConnectionFlags & FlagsOf<typeof REMOVE_OPTIONS>;
 export type ClientFlags = ConnectionFlags & FlagsOf<typeof CLIENT_OPTIONS>;
 /** The options that decide a client's files. */
 export type FileFlags = Omit<ClientFlags, 'role' | 'group'>;

@@ -34,13 +34,13 @@ export async function removeWorkload(
   const remainingRules = compileLoadedPolicy(change.loaded, '')
     .ownRules(spiffeId, { now: 0, clockDoubtMs: 0, evidence: [] })
     .map(({ id }) => id);
-  const { dryRun = false } = flags;
+  const { dryRun = false, atOnce } = flags;
   const departure = { name, spiffeId, hasOwnRules: own.length > 0, hasOtherRules: remainingRules.length > 0 };
   const sharedWith = otherHolders(instance, departure);
   const isSole = sharedWith.length === 0;
   const endCertificates = isSole ? await planCutOff(instance, departure) : undefined;
   if (!dryRun) await endCertificates?.();
-  const proposal = dryRun ? undefined : await change.apply(`remove the workload ${name}`);
+  const proposal = dryRun ? undefined : await change.apply(`remove the workload ${name}`, { atOnce });
   const { steps } = instance;
   const isPending = proposal !== undefined || steps.size > 0;
   const renews = isSole && isSelfRenewing(instance.config, spiffeId);

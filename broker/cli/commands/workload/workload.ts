@@ -8,7 +8,7 @@ import type { CliContext } from '../../shared/context.ts';
 import { lazy } from '../../shared/lazy.ts';
 import { rejectUnusedOptions } from '../../shared/unused-options.ts';
 import { ADMINISTRATOR } from './administrator.ts';
-import { ADD_OPTIONS, DRY_RUN, workloadName } from './flags.ts';
+import { ADD_OPTIONS, REMOVE_OPTIONS, workloadName } from './flags.ts';
 
 const addWorkload = lazy(async () => (await import('./add.ts')).addWorkload);
 const removeWorkload = lazy(async () => (await import('./remove.ts')).removeWorkload);
@@ -46,7 +46,7 @@ export function addWorkloadCommands(program: Command, context: CliContext): void
     description:
       "Remove a workload's access. Ends at once and permanently the certificates that Lastmile's CAs issued to it, unless another workload shares its SPIFFE ID, and removes the rules that `workload add` wrote. Keeps the keys, and lists any other rule that still matches. If the removal of the rules needs votes, or in a cluster, proposes it. For operators.",
     arguments: { '<name>': { help: 'name of the workload', parse: workloadName } },
-    options: DRY_RUN,
+    options: REMOVE_OPTIONS,
     examples: ['lastmile workload remove orders'],
     connection: CONTROL,
     timeoutSeconds: 30,

@@ -207,6 +207,14 @@ describe('a workload that its owner got back', () => {
     expect(await impact([...RECOVERED, ...more])).toMatchObject({ verdict: 'contained', uses: 1 });
   });
 
+  it("does not take a removal, which spares other issuers' credentials, for a cut-off", async () => {
+    const removal = cutOffSubject({ workload: API, time: at(1), admitted: [], isRemoval: true });
+    const history = [use('old'), FREEZE, freezeKey('old')];
+    const withRemoval = await impact([...history, freeze('cut-off', removal), UNFREEZE]);
+    expect(withRemoval).toEqual(await impact([...history, freezeKey('other'), UNFREEZE]));
+    expect(withRemoval).not.toEqual(await impact([...history, cutOff(at(1)), UNFREEZE]));
+  });
+
   it('is not contained while the cut-off admits a key from before it', async () => {
     const history = [use('old'), FREEZE, cutOff(at(1), ['old']), UNFREEZE];
     expect(await impact(history)).toMatchObject({
