@@ -8,7 +8,7 @@ import { runsOf } from '../../fakes/runner/property-runs.ts';
 import { randomFrom, SEED } from '../../fakes/runner/seed.ts';
 import { authorshipOf, isSelfApproved, isSelfGrant } from './access-histories/authors.ts';
 import { openConsole } from './access-histories/console.ts';
-import { applied, changedBy, factName, factsOf, listedFacts } from './access-histories/facts.ts';
+import { applied, changedBy, factName, factsOf, isCutOff, listedFacts } from './access-histories/facts.ts';
 import { EVENT_NAMES, generateHistory } from './access-histories/generate.ts';
 import { subjectsOf } from './access-histories/people.ts';
 import { type Deed, Player } from './access-histories/play.ts';
@@ -40,8 +40,10 @@ describe.each(SEEDS)('history %i', (seed) => {
     return JSON.parse(out);
   }
   const reports = new Map<string, Promise<{ accessChanges }>>();
-  const changesIn = async ({ since, until }) =>
+  const allChangesIn = async ({ since, until }) =>
     (await reports.getOrInsertComputed(`audit report --since ${since} --until ${until}`, ask)).accessChanges;
+  const changesIn = async (period) =>
+    (await allChangesIn(period)).filter(({ differences }) => !differences.some(isCutOff));
   const playedChanges = async () => (await changesIn(periods[0])).filter(({ time }) => time > started);
 
   beforeAll(async () => {
@@ -91,7 +93,8 @@ describe.each(SEEDS)('history %i', (seed) => {
   it('reviews the access of each date as the record has it', async () => {
     for (const { time, access, label } of dates) {
       const review = await ask(`audit access-review --at ${time} --since ${started}`);
-      expect.soft(shownReview(review), label).toEqual(recordedReview(access));
+      const shown = shownReview(review).filter((line) => !line.startsWith('freeze cut-off '));
+      expect.soft(shown, label).toEqual(recordedReview(access));
       expect.soft(listedFacts(review.facts, keysWith), label).toEqual(factsOf(access));
       const { name, powers } = pick(recordedPowers(access));
       const person = await ask(`audit access-review --at ${time} --person ${name}`);
@@ -150,7 +153,8 @@ describe.each(SEEDS)('history %i', (seed) => {
             .toMatchObject({ operation: 'Admin.ReloadConfiguration', risks: [], lines: [] });
           continue;
         }
-        const author = /unknown author/.test(change.author) ? 'unknown' : change.author;
+        const named = change.author.replace(/, with an override .*/, '');
+        const author = /unknown author/.test(named) ? 'unknown' : named;
         expect
           .soft({ author, reason, proposedBy, approvedBy: approvedBy.toSorted() }, label)
           .toEqual(authorshipOf(step, kind));
@@ -168,7 +172,7 @@ describe.each(SEEDS)('history %i', (seed) => {
     await using page = await openConsole(player.instance.directory);
     for (const { since, until } of periods) {
       const shown = await page.changes({ since, until });
-      const changes = await changesIn({ since, until });
+      const changes = await allChangesIn({ since, until });
       expect([...shown.keys()].sort()).toEqual(changes.map(({ leaf }) => leaf).sort());
       for (const { leaf, kind, author, approvedBy, sentences, differences } of changes) {
         const what = kind.endsWith('freeze') ? differences.map(({ who }) => who) : sentences;

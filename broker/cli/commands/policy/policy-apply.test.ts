@@ -2,6 +2,7 @@ import { readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { afterAll, beforeEach, expect, it } from 'vitest';
 import { CommandLine } from '../../../../test/fakes/commands/command-line.ts';
 import { SMALLEST_CONFIG } from '../../../../test/fakes/instance/smallest-config.ts';
+import { refusal } from '../../../../test/fakes/network/fake-broker.ts';
 import { policyHash } from '../../../server/policy/history.ts';
 
 const cli = await CommandLine.start();
@@ -49,6 +50,15 @@ it.each([
   expect(proposed.atOnce === true).toBe(isImmediate);
   expect(cli.seen).toMatchObject(rollout);
   expect(Object.keys(cli.seen).sort()).toEqual(['policyHash', 'reason', ...Object.keys(rollout)].sort());
+});
+
+it('succeeds if the file watcher activates the same policy first', async () => {
+  serve({});
+  cli.broker.answers.set('ProposePolicy', () => {
+    serve({}, '', Buffer.from(NEXT));
+    throw refusal('REQUEST_INVALID', 'no');
+  });
+  expect(await apply()).toMatchObject({ code: 0, out: expect.stringContaining('already active') });
 });
 
 it('does not take the policy that a canary tries for the active one', async () => {

@@ -93,6 +93,7 @@ async function applyPolicy(client: ControlClient, input: ApplyInput, content: Bu
     atOnce: isImmediate(rollout),
     forOverride: stateDirectory !== undefined,
   });
+  if (proposal === undefined) return await keepActive(client, input, await client.admin('GetPolicy', {}));
   await recordBase(context, file, active.content);
   await say(changeText(proposal));
   if (proposal.approval !== '' && !proposal.approved) {

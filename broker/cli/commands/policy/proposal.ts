@@ -34,15 +34,22 @@ export async function proposeInCluster(
   return { ...(await client.admin('ProposePolicy', { ...request, atOnce: true })), minRequests: 0 };
 }
 
-/** A cluster's confirmation of this proposal would read as if the policy were active, so it is not reported. */
+/**
+ * Returns undefined if the same policy has just become active, as through the file watcher. A cluster's confirmation of
+ * the proposal would read as if the policy were active, so it is not reported.
+ */
 export async function proposeToActivate(
   client: ControlClient,
   request: ProposalRequest & { readonly atOnce: boolean; readonly forOverride?: boolean },
-): Promise<Proposal> {
+): Promise<Proposal | undefined> {
   const { onConfirmation } = client;
   client.onConfirmation = undefined;
   try {
     return await client.admin('ProposePolicy', request);
+  } catch (error) {
+    const active = await client.admin('GetPolicy', {}).catch(() => undefined);
+    if (active?.content.equals(request.content)) return undefined;
+    throw error;
   } finally {
     client.onConfirmation = onConfirmation;
   }

@@ -40,6 +40,7 @@ export async function deliver(
   const request = { content, reason, base: policyHash(activePolicy) };
   if (isCluster && !atOnce) return proposeInCluster(client, request, platform.governance !== undefined);
   const proposal = await proposeToActivate(client, { ...request, atOnce: isCluster });
+  if (proposal === undefined) return undefined;
   if (!proposal.approved) {
     if (!mustPropose) instance.awaited.add(proposal.approval);
     return { ...proposal, ...(isCluster && { atOnce: true }) };

@@ -52,9 +52,14 @@ function termsText(kind: string, terms, keysWith: KeysWith): string {
   return words(keysWith(publicKey), terms.spiffeId, terms.alsoRequestsAs);
 }
 
+/** The record does not model the cut-off with which `workload remove` ends certificates. */
+export const isCutOff = (fact): boolean => factName(fact).startsWith('freeze cut-off ');
+
 export function listedFacts(facts, keysWith: KeysWith): Facts {
   return Object.fromEntries(
-    facts.map((fact) => [factName(fact), termsText(fact.kind, fact.terms, keysWith)]),
+    facts
+      .filter((fact) => !isCutOff(fact))
+      .map((fact) => [factName(fact), termsText(fact.kind, fact.terms, keysWith)]),
   );
 }
 

@@ -168,8 +168,11 @@ export class Player {
   }
 
   async #return(step: Step, policyHash: string): Promise<unknown> {
-    if (step.votes.length === 0)
-      return this.#type(step.by, `policy activate --hash ${policyHash} --reason generated`);
+    if (step.votes.length === 0) {
+      // The record has no votes for a quorum that the earlier policy weakens.
+      await this.attempt('auditor', `policy show --hash ${policyHash} --out earlier.yaml`);
+      return this.#type(step.by, 'policy apply earlier.yaml --override --reason generated');
+    }
     const { out } = await this.attempt('auditor', `policy show --hash ${policyHash}`);
     await putFile(this.instance, 'next.yaml', out);
     return this.#activate(step, await this.#type(step.by, 'policy propose next.yaml --reason generated'));
