@@ -272,6 +272,10 @@ const BEFORE: Readonly<Record<string, () => Promise<void> | void>> = {
     const { log } = JSON.parse(signed.out) as { log: { leafIndex: number } };
     here.set(' 17 ', ` ${log.leafIndex} `);
   },
+  'lastmile policy apply': () => {
+    const active = readFileSync(join(cwd, '.lastmile/policy.yaml'), 'utf8');
+    writeFileSync(join(cwd, 'next.yaml'), `${active}# applied\n`);
+  },
   'lastmile policy activate': async () => {
     const { out } = await runPatiently(['policy', 'history', '--json']);
     const { activations } = JSON.parse(out) as { activations: { policyHash: string }[] };
