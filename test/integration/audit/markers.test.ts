@@ -24,6 +24,7 @@ import { type Channel, Channels, SINKS } from './markers/channels.ts';
 import { LISTED, listed, occurrences, SECRET, secret } from './markers/marker.ts';
 import {
   ASSOCIATED_DATA,
+  CHECKSUM_LIST,
   GROUPS,
   KEYS,
   MAC_INPUT,
@@ -103,10 +104,9 @@ async function callWithVotes(group: string, name: string, request: object): Prom
     if (group === 'limit' || group === 'guard') await call(group, name, request);
     return first.reply;
   }
-  await approve(
-    first.metadata['approval']!,
-    name === 'Sign' && 'message' in request ? request.message : undefined,
-  );
+  const { message, manifest } = request as Record<string, unknown>;
+  const signed = group === 'list' ? manifest : message;
+  await approve(first.metadata['approval']!, name === 'Sign' ? signed : undefined);
   const { reply } = await call(group, name, request);
   const again = await call(group, name, request);
   if (again.reason === 'APPROVAL_REQUIRED') {
@@ -202,6 +202,7 @@ it('gets each outcome that the rules are meant to give', () => {
     'plain Decrypt CIPHERTEXT_REJECTED',
     'guard SignJwt POLICY_DENIED',
     'trial Sign OK',
+    'list Sign OK',
   ];
   expect(expected.filter((outcome) => !outcomes.has(outcome))).toEqual([]);
 });
@@ -211,6 +212,13 @@ it.each(ENTRY_CHANNELS)('%s has the content that the manual lists, and no other'
   expect(LISTED_PLACES.filter((place) => !text.includes(listed(place)))).toEqual([]);
   expect(text).toContain('condition failed: No such key');
   expect(leaksIn(channel)).toEqual([]);
+});
+
+it('the evidence beside the log has an approved checksum list, and no other content', () => {
+  const text = channels.textOf('evidence', instance);
+  const list = CHECKSUM_LIST.toString('base64url');
+  expect(text).toContain(list);
+  expect(occurrences(text.replaceAll(list, ''), SECRET)).toEqual([]);
 });
 
 it.each(Object.entries(CONTROLS))('%s has no content', async (name, controls) => {

@@ -13,7 +13,7 @@ import { editYaml, putFile } from '../../../fakes/instance-config.ts';
 
 export const SINKS = ['jsonl', 'ocsf', 'otlp', 'syslog'] as const;
 export type Channel =
-  (typeof SINKS)[number] | 'audit log' | 'webhook' | 'traces' | 'metrics' | 'operational log';
+  (typeof SINKS)[number] | 'audit log' | 'evidence' | 'webhook' | 'traces' | 'metrics' | 'operational log';
 
 export class Channels {
   /** What has arrived, by the first segment of the URL's path, or by its last for telemetry. */
@@ -67,9 +67,10 @@ export class Channels {
 
   textOf(channel: Channel, instance: RunningInstance): string {
     if (channel === 'operational log') return instance.output();
-    if (channel !== 'audit log') return this.#received.get(channel) ?? '';
+    if (channel !== 'audit log' && channel !== 'evidence') return this.#received.get(channel) ?? '';
     return readdirSync(join(instance.directory, 'audit'), { recursive: true, withFileTypes: true })
       .filter((file) => file.isFile())
+      .filter(({ parentPath }) => parentPath.includes('/audit/evidence') === (channel === 'evidence'))
       .map(({ parentPath, name }) => {
         const bytes = readFileSync(join(parentPath, name));
         return (name.endsWith('.zst') ? zstdDecompressSync(bytes) : bytes).toString('latin1');

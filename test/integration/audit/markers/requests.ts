@@ -1,5 +1,6 @@
 /** A policy with each kind of term for each operation, and requests with a marker in each kind of content. */
 
+import { hash } from 'node:crypto';
 import { OPERATIONS, type Operation, PURPOSE_OF, TYPED_OPERATIONS } from '../../../../policy/operations.ts';
 import { SSH_REQUEST } from '../../../fakes/certificates/ssh-request.ts';
 import { listed, secret } from './marker.ts';
@@ -26,6 +27,10 @@ const TERMS: Record<string, (operation: Operation) => object | undefined> = {
     when: operation === 'sign-jwt' ? '{"a": true}[request.jwt.email]' : 'request.bytes > 99999',
   }),
   quorum: quorumFor,
+  list: (operation) =>
+    operation === 'sign'
+      ? { quorum: { approvals: 1, of: 'staff', within: '1h', covers: 'manifest' } }
+      : undefined,
   canary: () => undefined,
 };
 
@@ -85,6 +90,7 @@ const STATEMENT = {
   predicateType: `https://example.org/${listed('predicate-type')}`,
   predicate: { token: secret('predicate') },
 };
+export const CHECKSUM_LIST = Buffer.from(`${hash('sha256', bytes('listed-file'))}  ${secret('file-name')}\n`);
 const IN_TOTO = 'application/vnd.in-toto+json';
 const CONTEXT = { reason: listed('reason') };
 const BOUND = { associatedData: ASSOCIATED_DATA, encryptionContext: { row: listed('encryption-context') } };
@@ -103,6 +109,7 @@ function signRequests({ group }: Target): object[] {
     { ...request, message: Buffer.from(secret('long-message').repeat(800)) },
     { ...request, message: Buffer.concat([Buffer.of(0xff), bytes('binary-message')]) },
     { ...request, digest: bytes('too-long-for-a-digest-of-this-algorithm') },
+    { ...request, message: bytes('listed-file'), manifest: CHECKSUM_LIST },
     { ...request, message: bytes('listed-message'), manifest: bytes('malformed-list') },
     { ...request, openpgpCertification: { publicKey: bytes('malformed-key'), userId: bytes('user-id') } },
   ];
