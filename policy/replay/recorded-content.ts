@@ -112,9 +112,12 @@ class Selection {
       if (encoded === undefined || !isEncodable(name)) return undefined;
       members[name] = encoded;
     }
-    if (!hasOthers) return members;
+    return hasOthers ? this.#withOthers(members, absentNames(object, reads, depth)) : members;
+  }
+
+  #withOthers(members: Record<string, InputValue>, absent: readonly string[]): InputValue {
     this.isPartial = true;
-    for (const name of absentNames(object, reads, depth)) members[name] = ABSENT;
+    for (const name of absent) members[name] = ABSENT;
     members[OTHER_NAMES] = OTHERS;
     return members;
   }
