@@ -48,17 +48,16 @@ export const DEPARTURES: Actions = {
     if (!model.situation.isHealthy || (await isGoverned(world, host))) return false;
     if (!(await changePolicy(world, host, { hasVisitor: true }))) return false;
     const old = await bootstrapCertificate('visitor', model.now());
-    const { code } = await world.commandOnce(
-      host,
-      `workload remove visitor${deployment.isCluster ? ' --at-once' : ''}`,
-    );
+    const { code, answer } = await world.commandOnce(host, 'workload remove visitor');
     await recordEdit(world, host, world.policy, code === 0);
     const change = changeBy(model, 'operator', code === 0);
     const { response } = await deployment.network.call(host, 'operator', 'Admin.ListFreezes', {});
     for (const { kind, subject } of response.freezes) {
       if (subject.startsWith(idOf('visitor'))) change.impose(`freeze ${kind} ${subject}`);
     }
-    if (code !== 0 || !(await changePolicy(world, host, {}))) return false;
+    if (code !== 0) return false;
+    if (answer.proposal && !(await activate(world, host, answer.proposal, world.policy))) return false;
+    if (!(await changePolicy(world, host, {}))) return false;
     if (pick([false, true])) await world.stop(host).then(() => world.start(host));
     await world.pass(MINUTE);
     const renewed = await bootstrapCertificate('visitor', model.now());
