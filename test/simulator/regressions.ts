@@ -247,4 +247,6 @@ export const RARE_PATHS: Readonly<Record<string, string>> = {
   "a delegating workload's trail has its evidence": '1 spend-metered:1:89 read-trail:1:83',
   'a delegating workload cannot claim a key, also by retrying':
     '1 spend-metered:2:77 reuse-ids reuse-any-id ask-budgets',
+  'a quorum yields to all votes and to root, and a removal, a freeze and a later change hold':
+    '2 override-quorum weaken-alone weaken-with-votes change-harmlessly activate-outdated freeze-administrator reuse-name',
 };

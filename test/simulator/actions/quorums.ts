@@ -34,7 +34,7 @@ async function withComment({ world, host }: Turn) {
 }
 
 export const ONE_PERSON: Actions = {
-  /** The operator gets one vote, and may also claim to be root. */
+  /** The operator gets one vote, and also claims to be root. */
   'weaken-alone': action(3, async (turn) => {
     const { world, pick } = turn;
     // With the same text, the votes of several steps would add up.
@@ -46,16 +46,14 @@ export const ONE_PERSON: Actions = {
       world.model.approvals.opened(answer.approval, 'operator', 'a weaker policy');
       await vote(turn, answer.approval, [pick(Object.keys(APPROVERS))]);
     }
-    const override = pick(['', 'a guess']);
-    const request = {
-      policyHash: answer.policyHash,
-      reason: 'alone',
-      atOnce: rolloutOf(turn) !== '',
-      override,
-    };
+    const request = { policyHash: answer.policyHash, reason: 'alone', atOnce: rolloutOf(turn) !== '' };
     const at = pick(world.deployment.running);
-    const { response } = await world.deployment.network.call(at, 'operator', 'Admin.ActivatePolicy', request);
-    if (response !== undefined) {
+    for (const override of ['', 'a guess']) {
+      const { response } = await world.deployment.network.call(at, 'operator', 'Admin.ActivatePolicy', {
+        ...request,
+        override,
+      });
+      if (response === undefined) continue;
       world.model.verdicts.violation('restriction-lost', `one person weakened a quorum at ${at.name}`);
       return true;
     }

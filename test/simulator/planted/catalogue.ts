@@ -317,4 +317,12 @@ export const CATALOGUE: Readonly<Record<string, Bug>> = {
     replace: '',
     scenario: '1 delete-typed-rule sign-raw-bytes',
   },
+  'weakening-needs-no-votes': {
+    check: 3,
+    harm: 'Without `governance`, one operator removes a quorum.',
+    file: 'broker/server/policy/policy-pipeline.ts',
+    find: 'governed ?? allowanceFor(weakened)',
+    replace: 'governed',
+    scenario: '1 weaken-alone',
+  },
 };

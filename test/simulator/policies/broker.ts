@@ -53,10 +53,7 @@ export class Broker implements AsyncDisposable {
   async offer(rules: readonly Rule[], path: Path): Promise<boolean> {
     const files = policyFiles(rules);
     if (path === 'tenants apply') {
-      await this.#command(
-        OWNER,
-        `tenants apply ${this.#deployment.write('shop.yaml', files.tenant)} --reason drawn`,
-      );
+      await this.#applyAsOwner(files.tenant);
     } else if (path === 'reload') {
       this.#host.write('policy.yaml', files.whole);
       await this.#call('operator', 'Admin.ReloadPolicy', {});
@@ -135,6 +132,22 @@ export class Broker implements AsyncDisposable {
       const caller = workload.slice(idOf('').length);
       return await this.#call(caller, rpc, { key, algorithm: 'ES256', ...fields, ...emergency });
     };
+  }
+
+  /** Every approver agrees to a change that weakens a quorum. */
+  async #applyAsOwner(text: string): Promise<void> {
+    const apply = () =>
+      this.#command(OWNER, `tenants apply ${this.#deployment.write('shop.yaml', text)} --reason drawn`);
+    const approval = (await apply()).refusal?.metadata?.approval;
+    if (approval === undefined) return;
+    for (const approver of this.#approvers)
+      await this.#command(
+        personOf(approver),
+        `approvals approve ${approval} --jws-key ${approver}.jwk --yes`,
+      );
+    if ((await apply()).refusal?.metadata?.waits_until === undefined) return;
+    await this.pass(2 * MINUTE);
+    await apply();
   }
 
   /** If the broker refuses to start with the text, the operator puts the active policy back. */
