@@ -13,7 +13,7 @@ import type { ActivatePolicyRequest__Output } from '../../proto/gen/lastmile/v1/
 import type { BrokerFiles } from '../../proto/gen/lastmile/v1/BrokerFiles.ts';
 import type { PolicyStage__Output } from '../../proto/gen/lastmile/v1/PolicyStage.ts';
 import type { Encodable, ResponseOf } from '../../proto/message-types.ts';
-import type { StagePlan } from '../../state/tables/activation-rows.ts';
+import type { PendingProposal, StagePlan } from '../../state/tables/activation-rows.ts';
 import type { KeyUse } from '../workload/key-use.ts';
 import type { OperatorClock } from './clock-service.ts';
 import { type OperatorMethods, operatorOf, type Permission } from './operator-methods.ts';
@@ -48,8 +48,7 @@ export interface PolicyVersions {
     why: string,
     terms: ProposalTerms,
   ): Promise<PolicyProposal>;
-  /** Returns the policy that a proposal was made from, unless it has been active since. */
-  baseOf(hash: string): Promise<string | undefined>;
+  pendingProposal(hash: string): Promise<PendingProposal | undefined>;
   /** Edits the active policy and activates the result. @throws PolicyError if it is invalid; Failure */
   amend(
     edit: (active: Uint8Array) => Uint8Array,
@@ -97,7 +96,7 @@ export interface PolicyProposal {
 }
 
 /** The cluster's replacements for some `PolicyVersions` methods. Stages are PolicyStage messages (admin.proto). */
-export interface ClusterPolicyControl extends Pick<PolicyVersions, 'read' | 'baseOf'> {
+export interface ClusterPolicyControl extends Pick<PolicyVersions, 'read' | 'pendingProposal'> {
   propose(
     content: Uint8Array | undefined,
     by: string,
@@ -245,7 +244,7 @@ export function servePolicies(
       policyHash: wanted,
       content,
       inForce: wanted === active,
-      base: wanted === active ? '' : await (clusterPolicy ?? policies()).baseOf(wanted),
+      base: wanted === active ? '' : (await (clusterPolicy ?? policies()).pendingProposal(wanted))?.base,
       ...(policies().isHeld && { recoveryHold: true }),
       ...(files && { files }),
     };

@@ -116,7 +116,7 @@ export const RECOVERY_HOLD = z.object({
 });
 
 /** Oldest first. */
-export const PROPOSALS = z.array(z.object({ hash: z.string(), base: z.string() }));
+export const PROPOSALS = z.array(z.object({ hash: z.string(), base: z.string(), by: z.string() }));
 
 /** `since` is by origin. */
 export const RELEASE_SKEW = z.object({

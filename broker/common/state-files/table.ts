@@ -80,7 +80,7 @@ export const STATE_FILES = {
     name: 'policies/proposals.json',
     kind: 'json',
     schema: PROPOSALS,
-    holds: 'The policy that each proposal of a standalone broker was made from.',
+    holds: 'The author of each proposal of a standalone broker, and the policy that it was made from.',
     missing: [],
     ifMissing: 'An outdated proposal can be activated, like an earlier policy.',
     damaged: {

@@ -13,6 +13,7 @@ import { InputFileError } from '../../common/text/decode.ts';
 import { readBytes } from '../../common/text/read-file.ts';
 import { StateError } from '../../state/sqlite/database.ts';
 import type { Port } from '../../state/sqlite/port.ts';
+import type { PendingProposal } from '../../state/tables/activation-rows.ts';
 
 /** Returns `sha256:<hex>` of a policy file's bytes, which identifies it in decisions, audit entries and the history. */
 export function policyHash(bytes: Uint8Array): string {
@@ -67,16 +68,16 @@ export class PolicyHistory {
     return hash;
   }
 
-  /** Returns the policy that a proposal was made from, unless it has been active since. @throws StateError */
-  async baseOf(hash: string): Promise<string | undefined> {
-    return (await this.#bases()).find((one) => one.hash === hash)?.base;
+  /** @throws StateError */
+  async pendingProposal(hash: string): Promise<PendingProposal | undefined> {
+    return (await this.#bases()).find((one) => one.hash === hash);
   }
 
-  /** Durable on return. Calls must not overlap. @param base undefined once the proposal is active */
-  async setBase(hash: string, base: string | undefined): Promise<void> {
+  /** Durable on return. Calls must not overlap. @param pending undefined once the proposal is active */
+  async setPending(hash: string, pending: PendingProposal | undefined): Promise<void> {
     const all = await this.#bases();
     const bases = all.filter((one) => one.hash !== hash);
-    if (base !== undefined) bases.push({ hash, base });
+    if (pending !== undefined) bases.push({ hash, ...pending });
     else if (bases.length === all.length) return;
     await replaceFile(join(this.#directory, BASES_FILE), `${JSON.stringify(bases.slice(-MAX_BASES))}\n`);
   }

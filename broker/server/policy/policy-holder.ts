@@ -23,6 +23,7 @@ import { SerialWork } from '../../common/serial-work.ts';
 import type { Log } from '../../common/telemetry/log.ts';
 import { messageOf } from '../../common/unknown.ts';
 import { exactly, type ResponseOf } from '../../proto/message-types.ts';
+import type { PendingProposal } from '../../state/tables/activation-rows.ts';
 import type { KnownPolicy, PolicyStore } from '../../state/tables/policy-rows.ts';
 import {
   type ActivationNote,
@@ -552,8 +553,8 @@ export class PolicyHolder {
     });
   }
 
-  baseOf(hash: string): Promise<string | undefined> {
-    return this.#options.history.baseOf(hash);
+  pendingProposal(hash: string): Promise<PendingProposal | undefined> {
+    return this.#options.history.pendingProposal(hash);
   }
 
   /**
@@ -568,9 +569,10 @@ export class PolicyHolder {
           'REQUEST_INVALID',
           'no policy with this hash was ever activated or proposed on this broker',
         );
-      if (hash !== this.#policy.hash) requireCurrentBase(await this.baseOf(hash), this.#policy.hash);
+      const pending = await this.pendingProposal(hash);
+      if (hash !== this.#policy.hash) requireCurrentBase(pending?.base, this.#policy.hash);
       try {
-        return await this.#supersedeFile({ ...terms, bytes, by, recheck });
+        return await this.#supersedeFile({ ...terms, bytes, by, recheck, author: pending?.by });
       } catch (cause) {
         if (!(cause instanceof PolicyError)) throw cause;
         throw new Failure('REQUEST_INVALID', `this version can no longer be activated: ${cause.message}`, {
@@ -714,7 +716,7 @@ export class PolicyHolder {
     this.#voided = { hash, warning };
     if (warning) this.#options.log('warn', warning, { hash });
     // A failure only makes a later rollback to this policy count as outdated.
-    await Promise.allSettled([this.#options.history.setBase(hash, undefined)]);
+    await Promise.allSettled([this.#options.history.setPending(hash, undefined)]);
     return policy;
   }
 
@@ -725,8 +727,8 @@ export class PolicyHolder {
       approvals: this.#options.approvals?.(),
       isAtomic: true,
       read: async (bytes) => this.#readAgainst(bytes, await this.#activeText()),
-      keepProposed: async (bytes) => {
-        await this.#options.history.setBase(policyHash(bytes), this.#policy.hash);
+      keepProposed: async (bytes, by) => {
+        await this.#options.history.setPending(policyHash(bytes), { base: this.#policy.hash, by });
         await this.#options.history.keepProposed(bytes);
       },
     };

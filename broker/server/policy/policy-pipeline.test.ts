@@ -72,6 +72,17 @@ describe('a change that weakens a quorum', () => {
     ]);
   });
 
+  it("opens no request for another person's proposal, on which its author could vote", async () => {
+    const held = await startAfter(GUARDED);
+    await propose(held, OPEN);
+    await expect(held.activate(hashOf(OPEN), BOB)).rejects.toThrow('only its author');
+    expect(fixture.people.asked).toHaveLength(1);
+    await propose(held, OPEN, BOB);
+    fixture.people.approve('a-1');
+    await held.activate(hashOf(OPEN), ALICE);
+    expect(held.current.hash).toBe(hashOf(OPEN));
+  });
+
   it('needs them as an amendment too', async () => {
     const held = await startAfter(GUARDED);
     await expect(held.amend(() => Buffer.from(OPEN), ALICE)).rejects.toMatchObject(NEEDS_VOTES);

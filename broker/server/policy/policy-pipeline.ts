@@ -30,7 +30,7 @@ export interface PolicyTarget {
   /** Reads a new policy and compares it with `active`. Only a cluster reports a `possibleGain`. */
   read(bytes: Uint8Array): Promise<PolicyReadResult>;
   /** Stores a proposal that was made from `active`. */
-  keepProposed(bytes: Uint8Array): Promise<unknown>;
+  keepProposed(bytes: Uint8Array, by: string): Promise<unknown>;
   /** @throws Failure CONFLICT if some broker would count votes under another policy than `active` */
   requireSettled?(): void;
 }
@@ -39,6 +39,8 @@ export interface PolicyRequest extends ActivationTerms {
   readonly bytes: Uint8Array;
   /** Empty for the policy file. */
   readonly by: string;
+  /** Who proposed the policy, if it is a pending proposal. */
+  readonly author?: string | undefined;
   /** Repeats the checks of the caller. The policy file has none. @throws Failure */
   readonly recheck?: (() => void) | undefined;
   readonly skipStages?: boolean | undefined;
@@ -79,7 +81,7 @@ export async function proposePolicy(
     ? await requireApprovals(target.approvals).requestApproval(requirement)
     : { id: '', isApproved: true };
   // Store it only now, so that a requester who exceeds the approval quota cannot evict other proposals.
-  await target.keepProposed(request.bytes);
+  await target.keepProposed(request.bytes, request.by);
   const described = { differences, possibleGain, weakened: describeWeakened(weakened) };
   return { policyHash: hash, approval: id, isApproved, ...described };
 }
@@ -96,9 +98,23 @@ export async function activatePolicy<T>(
   const isOverride = await hasHostAccess(target, request);
   // Approvers who allow a change without stages also allow its activation with them.
   const change = await examine(target, request, { ifStaged: 'any', isOverride });
+  await requireOwnProposal(target, change);
   const { approvals, isAtomic } = target;
   const recheck = () => request.recheck?.();
   return withApproval({ approvals, requirement: change.requirement, recheck, isAtomic }, prepare(change));
+}
+
+/** Only a request's requester is barred from voting, so nobody may ask for votes on another person's proposal. */
+async function requireOwnProposal({ approvals }: PolicyTarget, change: PolicyChange): Promise<void> {
+  const { by, author, weakened, requirement } = change;
+  if (weakened.length === 0 || requirement === undefined) return;
+  if (author === undefined || author === by) return;
+  // Both may have proposed the same text.
+  if (await approvals?.isApproved(requirement)) return;
+  throw new Failure(
+    'POLICY_DENIED',
+    `this change weakens a quorum, so only its author can ask for votes and activate it: leave that to ${author}`,
+  );
 }
 
 /** @throws Failure POLICY_DENIED if the request claims access to the host, and does not prove it */

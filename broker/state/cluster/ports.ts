@@ -253,7 +253,7 @@ export const SHARED_PORTS: Readonly<Record<string, SharedPort>> = {
     from: 'local',
     firstUnder: 'local',
     wasActivated: 'local',
-    baseOf: 'local',
+    pendingProposal: 'local',
     text: 'local',
     activatedTexts: 'local',
     textsBefore: 'local',

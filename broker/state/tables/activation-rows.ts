@@ -92,11 +92,19 @@ export type ActivationStore = Port<ActivationRows>;
 const MAX_PROPOSED = 16;
 
 /**
- * Returns the name under which a proposal is stored. It has the last change that the proposer saw, because all
+ * Returns the name under which a proposal is stored. It has the author and the last change that they saw, because all
  * releases must apply `propose` alike, and the table has no column for that.
  */
-export function proposalName(hash: string, number: number): string {
-  return `${hash} ${number}`;
+export function proposalName(hash: string, number: number, by: string): string {
+  return `${hash} ${number} ${by}`;
+}
+
+/** A proposal that has not been active since it was made. */
+export interface PendingProposal {
+  /** The hash of the policy that it was made from. */
+  readonly base: string;
+  /** Its latest author's SPIFFE ID. */
+  readonly by: string;
 }
 
 /** The activation history is append-only, so a broker that was offline can verify every change that it missed. */
@@ -150,24 +158,21 @@ export class ActivationRows {
   }
 
   text(hash: string): Uint8Array | undefined {
-    const proposed = this.#proposedAt(hash);
-    if (proposed !== undefined) return this.#packedIn('policy_text', proposalName(hash, proposed));
-    return this.#packedIn('policy_text', hash) ?? this.#heldText(hash);
+    return this.#packedIn('policy_text', this.#proposalName(hash) ?? hash) ?? this.#heldText(hash);
   }
 
-  /** Returns the policy that a proposal was made from, unless it has been active since. */
-  baseOf(hash: string): string | undefined {
-    const proposed = this.#proposedAt(hash);
-    if (proposed === undefined) return undefined;
-    const active = this.from(proposed).map(({ inForce }) => inForce.hash);
-    return active.includes(hash) ? undefined : active[0];
+  pendingProposal(hash: string): PendingProposal | undefined {
+    const [, number, by] = this.#proposalName(hash)?.split(' ') ?? [];
+    if (by === undefined) return undefined;
+    const [base, ...later] = this.from(Number(number)).map(({ inForce }) => inForce.hash);
+    return base === undefined || later.includes(hash) ? undefined : { base, by };
   }
 
-  #proposedAt(hash: string): number | undefined {
+  #proposalName(hash: string): string | undefined {
     const row = this.#store
       .sql('SELECT hash FROM policy_text WHERE hash BETWEEN ? AND ? ORDER BY proposed DESC LIMIT 1')
       .get(`${hash} `, `${hash} ~`);
-    return row && Number(String(row['hash']).slice(hash.length));
+    return row && String(row['hash']);
   }
 
   #heldText(hash: string): Uint8Array | undefined {

@@ -15,6 +15,7 @@ import { commandName } from '../../../common/command-hint.ts';
 import { Failure } from '../../../common/errors/failure.ts';
 import type { Reason } from '../../../proto/reasons.ts';
 import { StateError } from '../../../state/sqlite/database.ts';
+import type { PendingProposal } from '../../../state/tables/activation-rows.ts';
 import type { PolicyCursorRows } from '../../../state/tables/policy-cursor-rows.ts';
 import type { PolicyStore } from '../../../state/tables/policy-rows.ts';
 import type { PolicyHolder, SharedStart } from '../policy-holder.ts';
@@ -129,8 +130,8 @@ export class ClusterPolicy implements AsyncDisposable {
     return this.#changing.propose({ ...terms, bytes, by, why, skipStages });
   }
 
-  baseOf(hash: string): Promise<string | undefined> {
-    return this.#options.store.baseOf(hash);
+  pendingProposal(hash: string): Promise<PendingProposal | undefined> {
+    return this.#options.store.pendingProposal(hash);
   }
 
   /** @returns the hash, and `stage` if a staged rollout has started */

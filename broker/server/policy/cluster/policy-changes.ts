@@ -48,7 +48,7 @@ const MAX_AMEND_ATTEMPTS = 16;
 /** The compare-and-swap lost to another activation. */
 class ConcurrentActivation extends Failure {}
 
-interface Requester extends Pick<PolicyRequest, 'by' | 'recheck' | 'takeProof'> {
+interface Requester extends Pick<PolicyRequest, 'by' | 'author' | 'recheck' | 'takeProof'> {
   readonly why: string;
 }
 
@@ -78,8 +78,9 @@ export class ClusterPolicyChanges {
   /** Resolves once the policy is active here or its staged rollout has started. @throws PolicyError, Failure */
   async activate(bytes: Uint8Array, requester: Requester, rollout: Rollout): Promise<Activation> {
     const seen = await this.#readChain();
-    requireCurrentBase(await this.#options.store.baseOf(policyHash(bytes)), seen.active.hash);
-    return this.#activate(seen, bytes, { ...requester, rollout, isAmendment: false });
+    const pending = await this.#options.store.pendingProposal(policyHash(bytes));
+    requireCurrentBase(pending?.base, seen.active.hash);
+    return this.#activate(seen, bytes, { ...requester, author: pending?.by, rollout, isAmendment: false });
   }
 
   /**
@@ -129,7 +130,7 @@ export class ClusterPolicyChanges {
     request: ActivationRequest,
   ): Promise<Activation> {
     const { latest, active, rejectionReason } = seen;
-    const { by, why, rollout, recheck, takeProof } = request;
+    const { by, author, why, rollout, recheck, takeProof } = request;
     if (policyHash(bytes) === active.hash && rejectionReason === undefined) {
       refuseDuringStage(latest);
       return active;
@@ -138,7 +139,7 @@ export class ClusterPolicyChanges {
       typeof rollout !== 'object' || rollout.holdMs < LEAST_HOLD_MS || rollout.minRequests === 0;
     const activation = await activatePolicy(
       await this.#target(seen),
-      { bytes, by, why, skipStages, recheck, takeProof },
+      { bytes, by, author, why, skipStages, recheck, takeProof },
       (change) => this.#prepare(seen, change, request),
     );
     await this.#follower.catchUp().catch((cause: unknown) => {
@@ -215,7 +216,7 @@ export class ClusterPolicyChanges {
       approvals: approvals(),
       isAtomic: false,
       read: (bytes) => this.#read(bytes, active),
-      keepProposed: (bytes) => this.#keepProposed(bytes, number),
+      keepProposed: (bytes, by) => this.#keepProposed(bytes, number, by),
       requireSettled: () => {
         refuseDuringStage(latest);
         if (holder.current.hash !== active.hash) throw cannotEnforce();
@@ -223,12 +224,12 @@ export class ClusterPolicyChanges {
     };
   }
 
-  async #keepProposed(bytes: Uint8Array, number: number): Promise<void> {
+  async #keepProposed(bytes: Uint8Array, number: number, by: string): Promise<void> {
     const { cluster, store } = this.#options;
     const { hash, packed } = await compressPolicy(bytes);
     // The previous release finds a proposal only under its hash.
     if (membersWithout(cluster, 'bound proposals').length > 0) await store.propose({ hash, packed });
-    await store.propose({ hash: proposalName(hash, number), packed });
+    await store.propose({ hash: proposalName(hash, number, by), packed });
   }
 
   async #read(bytes: Uint8Array, { hash, lastingOverlaps }: Activation): Promise<PolicyReadResult> {

@@ -40,6 +40,8 @@ it('needs the votes of a weakened quorum, in stages too, and every member record
   const { approval, weakened } = await propose(a, OPEN);
   expect(weakened).toMatchObject([{ rule: 'k', needs: '2 approvals of security' }]);
   await expect(activate(b, OPEN)).rejects.toMatchObject({ reason: 'APPROVAL_REQUIRED' });
+  const byOther = b.policy.activate(hashOf(OPEN), `${OPERATOR}2`, 'CHG-1', 'at-once');
+  await expect(byOther).rejects.toThrow('only its author');
   await all.signers.approve(approval);
   await activate(b, OPEN);
   await has(a, OPEN);
