@@ -236,7 +236,8 @@ export function servePolicies(
     if (policyHash !== '') requireHash(policyHash);
     const active = policies().current.hash;
     const wanted = policyHash === '' ? active : policyHash;
-    const content = await (clusterPolicy ?? policies()).read(wanted);
+    const stored = clusterPolicy ?? policies();
+    const content = await stored.read(wanted);
     if (content === undefined)
       throw new Failure('REQUEST_INVALID', 'no policy with this hash was ever active or proposed here');
     const files = await brokerFiles?.();
@@ -244,7 +245,7 @@ export function servePolicies(
       policyHash: wanted,
       content,
       inForce: wanted === active,
-      base: wanted === active ? '' : (await (clusterPolicy ?? policies()).pendingProposal(wanted))?.base,
+      base: (await stored.pendingProposal(wanted))?.base,
       ...(policies().isHeld && { recoveryHold: true }),
       ...(files && { files }),
     };

@@ -173,8 +173,9 @@ export function countingVotes(
 export function meetsQuorum(counting: readonly CastVote[], quorum: Quorum, groups: GroupDirectory): boolean {
   if (!Number.isSafeInteger(quorum.approvals)) return false;
   if (quorum.approvals < 1) return false;
-  if (quorum.each)
+  if (quorum.each) {
     return quorum.each.every((one) => meetsQuorum(votesIn(one, counting, groups), one, groups));
+  }
   if (isThreshold(quorum)) return counting.length >= quorum.approvals;
   return seatsMet(quorum, approversOf(counting), groups);
 }
@@ -188,8 +189,9 @@ function votesIn(quorum: Quorum, counting: readonly CastVote[], groups: GroupDir
 
 /** Returns how far `counting` is from the quorum, for display. */
 export function tallySeats(counting: readonly CastVote[], quorum: Quorum, groups: GroupDirectory): SeatTally {
-  if (quorum.each)
+  if (quorum.each) {
     return sumOf(quorum.each.map((one) => seatTally(votesIn(one, counting, groups), one, groups)));
+  }
   if (isThreshold(quorum)) {
     return { approvals: counting.length, needed: quorum.approvals, openSeats: [], openBranches: [] };
   }

@@ -115,6 +115,14 @@ function underMark(compiled: CompiledPolicy, mark: OverlapMark): CompiledPolicy 
   return { ...compiled, loaded, policy, lastingOverlaps: loaded.tenants.length === 0 ? undefined : mark };
 }
 
+/** Whoever can change the file has access to the host, so a weakened quorum is overridden. */
+function noteOfFile(
+  change: Partial<Pick<PolicyReadResult, 'differences' | 'weakened'>> = {},
+): ActivationNote {
+  const { differences = [], weakened = [] } = change;
+  return { by: '', differences, weakening: weakeningNote(weakened, true) };
+}
+
 const RETRY_MS = 1000;
 const DAY_MS = 86_400_000;
 
@@ -192,8 +200,7 @@ export class PolicyHolder {
     holder.#edits = await readAnnouncedEdits(options.audit.reader);
     holder.#superseded = last?.hash;
     if (last?.hash !== policy.hash || last.lastingOverlaps !== lastingOverlaps) {
-      const weakening = weakeningNote(change?.weakened ?? [], true);
-      const note = shared?.note ?? { differences: change?.differences ?? [], by: '', weakening };
+      const note = shared?.note ?? noteOfFile(change);
       await holder.counts?.keep(change?.counts);
       await holder.#record({ ...note, before: last?.hash ?? '', policy, lastingOverlaps });
     }
@@ -333,18 +340,23 @@ export class PolicyHolder {
           this.#reloadSoon(RETRY_MS);
           throw cause;
         }
-        const why = messageOf(cause);
-        if (this.#refusal === undefined || this.#seenHash !== hash) {
-          this.#options.log('error', 'changed policy refused: the previous policy stays active', { why });
-          this.#recordRefusal({ offered: hash, why: why.slice(0, 512) });
-        }
-        this.#refusal = cause instanceof FileRefusal ? cause : { id: 'policy-file-invalid', message: why };
-        this.#seenHash = hash;
-        if (hash !== '') this.#fileHash = hash;
-        throw new Failure('REQUEST_INVALID', `policy refused, the previous policy stays active: ${why}`, {
-          cause,
-        });
+        throw this.#refuseFile(hash, cause);
       }
+    });
+  }
+
+  /** @param hash empty if the file cannot be read */
+  #refuseFile(hash: string, cause: unknown): Failure {
+    const why = messageOf(cause);
+    if (this.#refusal === undefined || this.#seenHash !== hash) {
+      this.#options.log('error', 'changed policy refused: the previous policy stays active', { why });
+      this.#recordRefusal({ offered: hash, why: why.slice(0, 512) });
+    }
+    this.#refusal = cause instanceof FileRefusal ? cause : { id: 'policy-file-invalid', message: why };
+    this.#seenHash = hash;
+    if (hash !== '') this.#fileHash = hash;
+    return new Failure('REQUEST_INVALID', `policy refused, the previous policy stays active: ${why}`, {
+      cause,
     });
   }
 
@@ -467,8 +479,8 @@ export class PolicyHolder {
         if (hash === previous || hash === inFile) return;
         if (stale.includes(inFile)) {
           const bytes = await history.read(hash);
-          if (bytes === undefined || !(await this.#writeFile(bytes, inFile)))
-            await hold.dismiss(inFile, inFile);
+          const isWritten = bytes !== undefined && (await this.#writeFile(bytes, inFile));
+          if (!isWritten) await hold.dismiss(inFile, inFile);
         } else if (previous === undefined && (await wasActivated(inFile))) {
           // A new member's ConfigMap may have any earlier policy.
           await requireWritable(file).catch(() => hold.dismiss(inFile, inFile));
