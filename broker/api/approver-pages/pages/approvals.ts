@@ -291,8 +291,9 @@ async function attachmentOf(
 ): Promise<{ readonly parts: (Node | string)[]; readonly proof: string }> {
   const without = (style: string, why: string) => ({ parts: [node('p', style, why)], proof: '' });
   if (!hasAttachment || content.kind === 'any') return { parts: [], proof: '' };
-  if (state !== 'open' && state !== 'approved')
+  if (state !== 'open' && state !== 'approved') {
     return without('small', 'The content is not kept once a request closes.');
+  }
   let bytes: Uint8Array<ArrayBuffer>;
   try {
     bytes = fromBase64((await callApi<AttachedContent>('attachment', { id })).content);
@@ -303,8 +304,9 @@ async function attachmentOf(
       'The broker does not have the content: the requester must withdraw and ask again.',
     );
   }
-  if (toBase64Url(await sha256(bytes)) !== content.sha256)
+  if (toBase64Url(await sha256(bytes)) !== content.sha256) {
     return without('alert', 'The content does not match the digest in this request: do not approve it.');
+  }
   const isList = content.kind === 'manifest';
   const save = document.createElement('a');
   save.textContent = isList ? 'Save the list' : 'Save the content';
@@ -328,8 +330,9 @@ async function proofOf(id: string, content: Uint8Array<ArrayBuffer>): Promise<st
 async function approve(): Promise<void> {
   if (current === undefined || signedIn === undefined) return;
   const { id, document: act, hasAttachment } = current;
-  if (hasAttachment && contentProof === '')
+  if (hasAttachment && contentProof === '') {
     throw new Error('The content is missing or does not match its digest, so you cannot approve.');
+  }
   const assertion = await getAssertion(await challengeOf(act), signedIn.credentialIds);
   const { state } = await callApi<VoteResult>('approve', { id, contentProof, ...assertion });
   const { open } = await returnToList();

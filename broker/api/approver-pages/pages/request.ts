@@ -136,8 +136,9 @@ export function attachmentPart(bytes: Uint8Array, operation: string): Child[] {
   // Stream mode omits a character that the cut splits.
   const text = decoder().decode(bytes.subarray(0, SHOWN_TEXT_BYTES), { stream: true });
   // Only for typed signing does the broker write the JSON. A message that looks like JSON stays as it is.
-  if (operation.startsWith('sign-') && bytes.length <= SHOWN_TEXT_BYTES)
+  if (operation.startsWith('sign-') && bytes.length <= SHOWN_TEXT_BYTES) {
     return [typed({ type: operation, text })];
+  }
   return [partial('text', SHOWN_TEXT_BYTES), lines(text), partial('text', SHOWN_TEXT_BYTES)];
 }
 

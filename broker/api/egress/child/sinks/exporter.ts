@@ -51,8 +51,9 @@ export function openExporter(sink: SinkConfig, source: SinkSource, egress?: Egre
     const { rejected, reason } = readPartialSuccess(answer);
     const why = quoteReceiver(reason, secretHeaders);
     // A mandatory sink that stores nothing must stop key use. Sending these again creates no duplicates.
-    if (sink.isMandatory && rejected >= entries.length)
+    if (sink.isMandatory && rejected >= entries.length) {
       throw new DeliveryError(`the collector accepted no record${why}`);
+    }
     if (rejected > 0 || why !== '') warn?.(Math.min(rejected, entries.length), why);
   });
 }
