@@ -58,7 +58,7 @@ export const CAUSES = {
   frozen: 'A freeze covers the caller, or the key or token that the request needs.',
   'credential-frozen': "A freeze covers the caller's key or credential, but not its workload.",
   'cut-off':
-    "The credential is not newer than its workload's cut-off, which an operator set after an incident.",
+    "The credential is not newer than its workload's cut-off, which an operator set after an incident, or by removing the workload.",
   'certificate-status': 'A certificate in the chain or its origin is revoked, or its status is unknown.',
   'renewal-ended': "The certificate's line of renewals has ended.",
   'renewal-forked': 'Another key has already renewed this certificate.',
