@@ -3,6 +3,7 @@
 import { generateKeyPairSync, hash } from 'node:crypto';
 import * as fc from 'fast-check';
 import { beforeAll, expect, it } from 'vitest';
+import { shownContent } from '../../broker/approvals/governed-change.ts';
 import { formatHashes } from '../../broker/audit/tlog/bundle/records.ts';
 import { shortProof } from '../../broker/audit/tlog/bundle/short-proof.ts';
 import type { BundleReport, ProvenBundle } from '../../broker/audit/tlog/bundle/verify-bundle.ts';
@@ -344,6 +345,33 @@ function describeApprovals(verify: VerifyBundle): void {
     { input: { kind: 'message', bytes: 21, sha256: hash('sha256', 'pay 900', 'base64url') } },
   ] as const)('rejects a key use that differs from the approved request: %j', async (done) => {
     expect(await approved([jwsVoter(), jwsVoter()], done)).toMatchObject({ part: 'approval' });
+  });
+
+  const attached = (text: string) =>
+    ({ kind: 'attached', sha256: hash('sha256', text, 'base64url'), bytes: text.length }) as const;
+  const certification = (digest: Buffer) =>
+    shownContent('openpgp-certification', JSON.stringify({ signedDigest: digest.toString('hex') }));
+  const digestInput = (digest: Buffer) => {
+    const sha256 = digest.length === 32 ? digest.toString('base64url') : hash('sha256', digest, 'base64url');
+    return { kind: 'digest', bytes: digest.length, sha256 } as const;
+  };
+
+  it.each([
+    ['an attached message', attached('pay 1'), attached('pay 9'), { ...attached('pay 1'), kind: 'message' }],
+    ...[32, 48].map(
+      (bytes) =>
+        [
+          `an OpenPGP self-certification with a digest of ${bytes} bytes`,
+          certification(Buffer.alloc(bytes, 1)),
+          certification(Buffer.alloc(bytes, 2)),
+          digestInput(Buffer.alloc(bytes, 1)),
+        ] as const,
+    ),
+  ] as const)('compares the approval of %s with what was signed', async (_, own, other, input) => {
+    const under = (content: typeof own) =>
+      approved([jwsVoter(), jwsVoter()], { input }, undefined, undefined, undefined, content);
+    expect(await under(own)).toMatchObject({ verdict: 'sound' });
+    expect(await under(other)).toMatchObject({ part: 'approval' });
   });
 }
 

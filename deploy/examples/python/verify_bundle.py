@@ -479,16 +479,28 @@ def check_approval(use, approval, origin, recent):
     return True
 
 
+def as_logged(digest):
+    """An entry records a SHA-256 digest as it is, and a longer one by its SHA-256."""
+    return to_url64(digest if len(digest) == 32 else sha256(digest))
+
+
+def is_approved_input(content, signed):
+    """True if the input of a raw signature, which has the digest `signed`, is the approved content."""
+    if content["kind"] == "shown" and content["type"] == "openpgp-certification":
+        return signed == as_logged(bytes.fromhex(json.loads(content["text"])["signedDigest"]))
+    if content["sha256"] == signed:
+        return True
+    return content["kind"] == "not-shown" and content["sha256"] == to_url64(sha256(from_url64(signed)))
+
+
 def check_listed(act, use, approval, manifest):
     """Checks that use N signed line N of the approved checksum list. False if the list or the input is missing."""
     if manifest is None or "input" not in use:
         return False
     need(to_url64(sha256(manifest)) == act["content"]["sha256"], "the act says otherwise: list")
     digest = bytes.fromhex(manifest.split(b"\n")[approval["use"] - 1].partition(b" ")[0].decode())
-    # An entry records a SHA-256 digest as it is, and a longer one by its SHA-256.
-    logged = to_url64(digest if len(digest) == 32 else sha256(digest))
     length = use["input"]["bytes"] if use["input"]["kind"] == "digest" else 32
-    need((len(digest), logged) == (length, use["input"]["sha256"]), "the approved list has another file")
+    need((len(digest), as_logged(digest)) == (length, use["input"]["sha256"]), "the approved list has another file")
     return True
 
 
@@ -520,9 +532,7 @@ def check_act(act, use, approval, origin):
             done.update(algorithm=use.get("algorithm", ""), version=use["inputs"].get("pinned", 0))
         need(approval["content"] == content["sha256"], "the act says otherwise: content")
         if act["operation"] == "sign" and "input" in use and content["kind"] != "manifest":
-            signed = use["input"]["sha256"]
-            of_digest = to_url64(sha256(from_url64(signed))) if content["kind"] == "not-shown" else None
-            need(content["sha256"] in (signed, of_digest), "the act says otherwise: content")
+            need(is_approved_input(content, use["input"]["sha256"]), "the act says otherwise: content")
     for name, value in done.items():
         need(act[name] == value, f"the act says otherwise: {name}")
     acted_for = [members(members(one).get("onBehalfOf")).get("subject") for one in (act, use.get("attested"))]

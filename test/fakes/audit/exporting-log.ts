@@ -89,6 +89,8 @@ export class ExportingLog implements AsyncDisposable {
     elsewhere?: { readonly askedAt: string; readonly copiedFrom?: string },
     /** Makes the quorum an `all` with one seat in each part, and is recorded as the votes' seats. */
     seats?: readonly number[],
+    /** Replaces the text message that the voters sign. */
+    approved?: Extract<ApprovalRequest['content'], { readonly sha256: string }>,
   ): Promise<void> {
     const approvers = enrolled.map(({ key }, n) => ({ id: `approver-${n}`, keys: [key] }));
     const asked = { approvals: voters.length, methods: ['sshsig', 'jws', 'webauthn'] };
@@ -121,7 +123,7 @@ export class ExportingLog implements AsyncDisposable {
       origin: elsewhere?.askedAt ?? this.log.origin,
       requester: SETTLE,
       version: 0,
-      content: { ...input, text },
+      content: approved ?? { ...input, text },
       ...(seats && { all: voters.map(() => ({ approvals: 1, groups: ['treasury'] })) }),
       authority,
       uses: 1,
@@ -160,7 +162,7 @@ export class ExportingLog implements AsyncDisposable {
         policy,
         rule: RULE.id,
         authority,
-        content: input.sha256,
+        content: (approved ?? input).sha256,
       },
       votes,
     );
