@@ -25,7 +25,13 @@ import {
   RULE_CHANGED_MESSAGE,
   tooFewApproversFailure,
 } from './refusals.ts';
-import { approvalDocument, approvalId, approvalTimestamp } from './request/approval-request.ts';
+import {
+  type ApprovalRequest,
+  approvalDocument,
+  approvalId,
+  approvalTimestamp,
+  hasAttachment,
+} from './request/approval-request.ts';
 import type { ApprovalRequirement } from './request/approval-requirement.ts';
 import { inlineContent } from './request/inline-content.ts';
 import { openingFactsOf } from './request/opening-facts.ts';
@@ -66,11 +72,25 @@ export class ApprovalRequests {
     // An identical request may open an approval while the old one closes, so check again in the turn that opens.
     for (let open = approvals.findByRequest(requestKey); open !== undefined;) {
       const ending = validity.due(open);
-      if (ending === undefined) return open.row.id;
+      if (ending === undefined) return this.#withContent(open, approvalRequirement);
       await closer.end(open, ending);
       open = approvals.findByRequest(requestKey);
     }
     return this.#opening.get(requestKey) ?? this.#open(requestKey, terms, approvalRequirement);
+  }
+
+  /**
+   * Returns the request's id. If it needs votes and has lost its content, stores that again: reserving the last use
+   * deletes the content, and releasing that use reopens the request.
+   */
+  async #withContent(open: OpenApproval, approvalRequirement: ApprovalRequirement): Promise<string> {
+    const { store, votes } = this.#options;
+    const { row, act, quorum } = open;
+    if (!hasAttachment(act.content)) return row.id;
+    if (votes.isMet(open, quorum)) return row.id;
+    if ((await awaitStore(store.attachment(row.id))) !== undefined) return row.id;
+    await awaitStore(store.insert(row, attachmentOf(act, approvalRequirement)));
+    return row.id;
   }
 
   /**
@@ -169,10 +189,7 @@ export class ApprovalRequests {
       openedAt: now,
       notAfter: Date.parse(act.notAfter),
     };
-    const attachment =
-      terms.content.kind === 'attached'
-        ? approvalRequirement.attachment
-        : listingOf(approvalRequirement)?.list;
+    const attachment = attachmentOf(act, approvalRequirement);
     await this.keepList(approvalRequirement);
     if (others !== undefined) {
       // In a cluster the audit entry comes first: peers could not tell a write in progress from a crashed one.
@@ -320,4 +337,11 @@ export class ApprovalRequests {
       await notifier.nextChange(seen, signal);
     }
   }
+}
+
+function attachmentOf(
+  { content }: ApprovalRequest,
+  requirement: ApprovalRequirement,
+): Uint8Array | undefined {
+  return content.kind === 'attached' ? requirement.attachment : listingOf(requirement)?.list;
 }

@@ -5,6 +5,7 @@ import {
   ApprovalFixture,
   approvalRequirement,
   failureOf,
+  QUORUM,
   SETTLE,
 } from '../../test/fakes/approvals/approval-fixture.ts';
 import { contentForApprovers } from '../keyuse/content-for-approvers.ts';
@@ -37,6 +38,14 @@ describe.each([
     expect(await fixture.service.take(attached(operation))).toMatchObject({ id });
   });
 
+  it('is passed over once it has expired, for its twin by digest', async () => {
+    await fixture.ask(inline);
+    fixture.now += QUORUM.withinMs + 1000;
+    const id = await fixture.ask(attached(operation));
+    expect((await fixture.seen(id)).act.content.kind).toBe('attached');
+    expect(await fixture.ask(attached(operation))).toBe(id);
+  });
+
   it.each([0, 1])('and its twin by digest: whichever is approved is used (%i)', async (chosen) => {
     const ids = [await fixture.ask(attached(operation)), await fixture.ask(inline)];
     expect(await fixture.ask(attached(operation))).toBe(ids[1]);
@@ -63,4 +72,16 @@ it.each([
   expect((await failureOf(fixture.service.take(attached('sign')))).message).toBe(
     'the request differs from the approved one',
   );
+});
+
+it('takes no vote on a request that a released use reopened, until its requester sends the content again', async () => {
+  const asked = attached('sign');
+  const id = await fixture.ask(asked);
+  await fixture.approve(id, 0, 1);
+  await (await fixture.service.take(asked)).release();
+  fixture.frozen.add(fixture.people[0].id);
+  await expect(fixture.approve(id, 2)).rejects.toThrow('the requester must repeat the request');
+  expect(await fixture.ask(asked)).toBe(id);
+  await fixture.approve(id, 2);
+  expect(await fixture.service.take(asked)).toMatchObject({ id });
 });

@@ -126,7 +126,7 @@ export function requireContent(id: string, content: Uint8Array | undefined, proo
   if (content === undefined) {
     throw new Failure(
       'REQUEST_INVALID',
-      'the broker no longer has the content of the approval request: the requester must withdraw it and ask again',
+      'the broker no longer has the content: the requester must repeat the request',
     );
   }
   if (contentProof(id, content) !== proof) {

@@ -18,6 +18,7 @@ import { once } from '../../../test/fakes/cluster/memory-cluster.ts';
 import { canonicalize } from '../../audit/entry/canonical.ts';
 import { AuditError, type EntryValue } from '../../audit/entry/entry.ts';
 import { Failure } from '../../common/errors/failure.ts';
+import { contentForApprovers } from '../../keyuse/content-for-approvers.ts';
 import { ApprovalRows } from '../../state/tables/approval-rows.ts';
 import { RequestRows } from '../../state/tables/request-rows.ts';
 import { SqliteWriter } from '../../state/tables/writes.ts';
@@ -393,4 +394,16 @@ test('approval calls, including those waiting for a vote, fail during a database
   b.member.line.isCut = false;
   await once(b.member, () => b.member.cluster.writeBlockedReason === undefined);
   expect((await b.service.take(ONCE)).id).toBe(id);
+});
+
+test('a repeated request gives every member the content that its released last use deleted', async () => {
+  const bytes = Buffer.from('pay 100');
+  const asked = approvalRequirement(undefined, contentForApprovers({ kind: 'message', bytes }));
+  const id = await approved(asked);
+  await (await a.service.take(asked)).release();
+  const carol = all.fixture.people[2].id;
+  expect(await c.service.attachment(id, carol)).toBeUndefined();
+  all.fixture.frozen.add(all.fixture.people[0].id);
+  expect(await b.ask(asked)).toBe(id);
+  expect(Buffer.from(await c.service.attachment(id, carol))).toEqual(bytes);
 });

@@ -5,6 +5,7 @@
 
 import type { ApprovalService } from '../../../broker/approvals/approval-service.ts';
 import { SharedApprovals } from '../../../broker/approvals/cluster/shared-approvals.ts';
+import { contentProof } from '../../../broker/approvals/request/approval-request.ts';
 import type { ApprovalRequirement } from '../../../broker/approvals/request/approval-requirement.ts';
 import type { ApprovalNotification, ApprovalView } from '../../../broker/approvals/views/approval-view.ts';
 import { portOf } from '../../../broker/state/sqlite/port.ts';
@@ -71,7 +72,8 @@ export class ApprovingBroker {
   async approve(id: string, who: number): Promise<ApprovalView> {
     const person = this.#fixture.people[who]!;
     const signature = await person.sign((await this.seen(id)).document);
-    return this.service.approve(id, person.id, signature, person.voter);
+    const content = await this.service.attachment(id, person.id);
+    return this.service.approve(id, person.id, signature, person.voter, content && contentProof(id, content));
   }
 
   reject(id: string, who = 2): Promise<ApprovalView> {

@@ -299,10 +299,7 @@ async function attachmentOf(
     bytes = fromBase64((await callApi<AttachedContent>('attachment', { id })).content);
   } catch (error) {
     if (!(error instanceof Refused) || error.reason !== 'not-found') throw error;
-    return without(
-      'alert',
-      'The broker does not have the content: the requester must withdraw and ask again.',
-    );
+    return without('alert', 'The broker does not have the content: the requester must repeat the request.');
   }
   if (toBase64Url(await sha256(bytes)) !== content.sha256) {
     return without('alert', 'The content does not match the digest in this request: do not approve it.');

@@ -63,7 +63,7 @@ export async function requireContent(
     EXIT.failed,
     'the broker does not have the content of the request, or you may not read it',
     {
-      advice: 'if you are one of its approvers, have the requester withdraw it and ask again',
+      advice: 'if you are one of its approvers, have the requester repeat the request',
     },
   );
 }
