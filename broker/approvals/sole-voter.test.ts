@@ -8,10 +8,16 @@ const ROOT = 'spiffe://example.org/root';
 const BENS = 'spiffe://example.org/ben';
 const METHOD = 'Admin.DestroyKeyVersion';
 
-function vote({ anna = {}, approvals = 1, requester = ROOT, rule = 'l' }): string | undefined {
+function vote({
+  anna = {},
+  ben = { spiffeId: BENS },
+  approvals = 1,
+  requester = ROOT,
+  rule = 'l',
+}): string | undefined {
   const quorum = { approvals, of: 'g', within: '1h' };
   const text = file({
-    approvers: [person('anna', ANNA, anna), person('ben', BEN, { spiffeId: BENS })],
+    approvers: [person('anna', ANNA, anna), person('ben', BEN, ben)],
     groups: { g: ['anna', 'ben'] },
     lifecycle: [{ id: 'l', methods: [METHOD], quorum }],
     governance: quorum,
@@ -38,13 +44,19 @@ it("refuses the only vote on an operator's request if the active policy states n
   ).rejects.toThrow('may be the requester');
 });
 
+it('refuses that vote under `governance` too, if approvers who state an identity can meet its quorum', () => {
+  expect(vote({ rule: 'governance' })).toContain('may be the requester');
+  expect(vote({ rule: 'governance', ben: { spiffeId: 'none' } })).toContain('may be the requester');
+  expect(vote({ ben: {} })).toContain('may be the requester');
+});
+
 it.each([
   ['states a SPIFFE ID', { anna: { spiffeId: 'spiffe://example.org/anna' } }],
   ['states that they have none', { anna: { spiffeId: 'none' } }],
   ['needs a second person', { approvals: 2 }],
   ['votes on the request of another approver', { requester: BENS }],
   ["votes on the broker's own request", { requester: 'spiffe://example.org/lastmile/retirement' }],
-  ['votes under `governance`, without which the policy cannot be corrected', { rule: 'governance' }],
+  ['votes under `governance`, where nobody else could correct the policy', { rule: 'governance', ben: {} }],
 ])('accepts a voter who %s', (_, facts) => {
   expect(vote(facts)).toBeUndefined();
 });
