@@ -10,6 +10,8 @@ import type { Ownership, Tenant } from './tenant.ts';
 export const JWT_NOT_BEFORE = ['now', 'none'] as const;
 export type JwtNotBefore = (typeof JWT_NOT_BEFORE)[number];
 
+export type ClaimName = readonly [issuer: string, name: string];
+
 /** The complete input to a key use decision. It is plain data, and evaluation fetches nothing else. */
 export interface KeyUseQuery {
   readonly spiffeId: string;
@@ -352,9 +354,10 @@ export interface PolicySet extends ApprovalPolicy {
   worksFrom(spiffeId: string, address: string, now: number): boolean;
   /**
    * False if `rule`, or a deny rule, refuses this caller whatever it sends and whenever it calls: for its evidence, its
-   * claims or its address. Of `decisionInputs`, only those count.
+   * claims or its address. Of `decisionInputs`, only those count. Also false if the outcome depends on comparing the
+   * request with one of `otherClaims`, in which the caller differs from the requester.
    */
-  admitsCaller(query: KeyUseQuery, rule: string): boolean;
+  admitsCaller(query: KeyUseQuery, rule: string, otherClaims: readonly ClaimName[]): boolean;
   decideMethod(query: MethodQuery): MethodDecision;
   /** With `subject`, returns those that both may perform. `GetPublicKey` and `ListKeys` must hide a key with none. */
   usableOperations(spiffeId: string, key: string, subject?: string): readonly Operation[];

@@ -1,9 +1,9 @@
 import { describe, expect, it, vi } from 'vitest';
 import { ANNA, actingFor, appraised, BEN, withCredential } from '../../test/fakes/identity/attested.ts';
-import { API, callerOf, callFor, OTHER } from '../../test/fakes/key-use/key-use-fixture.ts';
+import { API, callerOf, callFor, OTHER, policyOf } from '../../test/fakes/key-use/key-use-fixture.ts';
 import { ownApprovalHandlers } from '../api/workload/own-approvals.ts';
 import { codec } from '../proto/codec.ts';
-import { isRequester } from './withdrawal.ts';
+import { admissionUnder, isRequester } from './withdrawal.ts';
 
 const job = (more = {}) => withCredential(callerOf(), { evidence: [appraised(more)] });
 const delegate = (user: string) => withCredential(callerOf(), actingFor(user));
@@ -72,4 +72,19 @@ describe('listing and withdrawing an approval request', () => {
     identify.mockRejectedValue(new Error('the caller is frozen'));
     await expect(call(method)).rejects.toThrow('the caller is frozen');
   });
+});
+
+it("admits only a caller with the requester's value of a claim that the rule compares with the request", () => {
+  const rule = { id: 'r', workloads: [API], keys: ['a/b'], operations: ['sign'] };
+  const policy = policyOf(
+    JSON.stringify({ version: 1, rules: [{ ...rule, when: 'claims.github.sha == request.digest' }] }),
+  );
+  const admission = admissionUnder(() => policy, Date);
+  const use = { rule: 'r', key: 'a/b', operation: 'sign', algorithm: 'ES256' };
+  const askedAt = (sha: string) => [{ issuer: 'github', claims: { sha, run_id: '1' } }];
+  const isAdmitted = admission(job({ claims: { sha: 'c1', run_id: '2' } }));
+  expect(isAdmitted(use, askedAt('c1'))).toBe(true);
+  expect(isAdmitted(use, askedAt('c2'))).toBe(false);
+  expect(isAdmitted(use, undefined)).toBe(false);
+  expect(admission(callerOf())(use, askedAt('c1'))).toBe(false);
 });

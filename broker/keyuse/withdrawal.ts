@@ -1,12 +1,12 @@
 /** Decides whose approval requests a caller may read and withdraw. */
 
 import { hash } from 'node:crypto';
-import type { PolicySet } from '../../policy/decision.ts';
+import type { ClaimName, PolicySet } from '../../policy/decision.ts';
 import { hostOfPeer } from '../../policy/names/peer-address.ts';
 import type { Operation } from '../../policy/operations.ts';
 import type { Actor } from '../approvals/audit/approval-entries.ts';
 import type { ApprovalRequest } from '../approvals/request/approval-request.ts';
-import { bindClaims, boundNames, claimSetsOf } from '../approvals/request/verified-claims.ts';
+import { bindClaims, boundNames, type ClaimSet, claimSetsOf } from '../approvals/request/verified-claims.ts';
 import { canonicalize } from '../audit/entry/canonical.ts';
 import { Failure } from '../common/errors/failure.ts';
 import type { Caller } from '../identity/caller.ts';
@@ -19,8 +19,8 @@ const JOB_CLAIMS = ['job_id', 'check_run_id'];
 /** The members that an approval request and the audit entry of its use have in common. */
 type RuledUse = { readonly [name in 'rule' | 'key' | 'operation' | 'algorithm']?: string | undefined };
 
-/** True if the rule of an approval request, or of its use, admits the caller. */
-export type IsAdmitted = (use: RuledUse) => boolean;
+/** True if the rule of an approval request, or of its use, admits the caller. `asked` has the requester's claims. */
+export type IsAdmitted = (use: RuledUse, asked: readonly ClaimSet[] | undefined) => boolean;
 export type Admission = (caller: Caller) => IsAdmitted;
 
 /** A pull request's job has the SPIFFE ID of the release job. Only the rule tells them apart, even without `bind`. */
@@ -36,15 +36,29 @@ export function admissionUnder(policy: () => PolicySet, clock: { now(): number }
       content: 'none',
       version: 0,
     } as const;
+    const own = claimSetsOf(decisionInputs.attested);
     const verdicts = new Map<string, boolean>();
-    return ({ rule = '', key = '', operation = '', algorithm = '' }) =>
-      verdicts.getOrInsertComputed(JSON.stringify([rule, key, operation, algorithm]), () =>
-        policy().admitsCaller(
-          { spiffeId, key, operation: operation as Operation, algorithm, decisionInputs },
-          rule,
-        ),
+    return ({ rule = '', key = '', operation = '', algorithm = '' }, asked = []) => {
+      const query = { spiffeId, key, operation: operation as Operation, algorithm, decisionInputs };
+      const others = otherClaims(own, asked);
+      return verdicts.getOrInsertComputed(JSON.stringify([rule, key, operation, algorithm, others]), () =>
+        policy().admitsCaller(query, rule, others),
       );
+    };
   };
+}
+
+/** Returns the claims that only one side has, or has with another value. */
+function otherClaims(own: readonly ClaimSet[], asked: readonly ClaimSet[]): ClaimName[] {
+  return [...claimsNotIn(own, asked), ...claimsNotIn(asked, own)];
+}
+
+function claimsNotIn(sets: readonly ClaimSet[], others: readonly ClaimSet[]): ClaimName[] {
+  return sets.flatMap(({ issuer, claims }) =>
+    Object.keys(claims)
+      .filter((name) => !others.some((set) => set.issuer === issuer && set.claims[name] === claims[name]))
+      .map((name): ClaimName => [issuer, name]),
+  );
 }
 
 /** All runs of a pipeline share a SPIFFE ID, so a bound request also needs its claims. */

@@ -8,15 +8,20 @@ interface PartialFacts {
   readonly activation: Activation;
   /** Gets paths such as `request.jwt.aud`. A computed index ends a path. */
   readonly isUnknown: (path: Path) => boolean;
+  /** True if the value differs from the one that the unknown variables are known to fit. */
+  readonly differs: (path: Path) => boolean;
 }
 
-/** False only if no values of the unknown variables make the condition `wanted`. An error is neither value. */
+/**
+ * False if no values of the unknown variables make the condition `wanted`, or if that depends on comparing them with a
+ * value that `differs`. An error is neither value.
+ */
 export function mayBe(condition: string, wanted: boolean, facts: PartialFacts): boolean {
   return nodeMayBe(parse(condition).ast, wanted, facts);
 }
 
 function nodeMayBe(node: ASTNode, wanted: boolean, facts: PartialFacts): boolean {
-  if (!readsUnknown(node, facts)) return evaluate(serialize(node), facts) === wanted;
+  if (!reads(node, facts.isUnknown)) return evaluate(serialize(node), facts) === wanted;
   const may = (part: ASTNode, value = wanted): boolean => nodeMayBe(part, value, facts);
   switch (node.op) {
     case '!_':
@@ -30,17 +35,9 @@ function nodeMayBe(node: ASTNode, wanted: boolean, facts: PartialFacts): boolean
       const [test, ifTrue, ifFalse] = node.args;
       return (may(test, true) && may(ifTrue)) || (may(test, false) && may(ifFalse));
     }
-    case '==':
-    case '!=':
-      // A missing claim fails the comparison, whatever it is compared with.
-      return node.args.every((side) => readsUnknown(side, facts) || exists(side, facts));
     default:
-      return true;
+      return !reads(node, facts.differs);
   }
-}
-
-function exists(node: ASTNode, facts: PartialFacts): boolean {
-  return evaluate(`size([${serialize(node)}]) == 1`, facts) === true;
 }
 
 function evaluate(text: string, { activation }: PartialFacts): unknown {
@@ -50,10 +47,10 @@ function evaluate(text: string, { activation }: PartialFacts): unknown {
   return result.ok ? result.value : undefined;
 }
 
-function readsUnknown(part: unknown, facts: PartialFacts): boolean {
-  if (Array.isArray(part)) return part.some((one) => readsUnknown(one, facts));
+function reads(part: unknown, isWanted: (path: Path) => boolean): boolean {
+  if (Array.isArray(part)) return part.some((one) => reads(one, isWanted));
   if (typeof part !== 'object' || part === null || !('op' in part)) return false;
   const node = part as ASTNode;
   const path = pathOf(node);
-  return path === undefined ? readsUnknown(node.args, facts) : facts.isUnknown(path);
+  return path === undefined ? reads(node.args, isWanted) : isWanted(path);
 }

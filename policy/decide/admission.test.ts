@@ -13,7 +13,7 @@ const PULL_REQUEST = job({ ref: 'refs/pull/9/merge' });
 const allow = (terms: object) => ({ ...RULE, quorum: { ...QUORUM, bind: 'none' }, ...terms });
 const deny = (terms: object) => ({ ...RULE, id: 'no', effect: 'deny', ...terms });
 
-function admits(rules: readonly object[], caller: object, rule: string = RULE.id): boolean {
+function admits(rules: readonly object[], caller: object, rule: string = RULE.id, otherClaims = []): boolean {
   const text = file({ approvers: PEOPLE, groups: GROUPS, rules });
   const policy = compilePolicy(text, { hash: 'h', isInForce: true });
   const request = {
@@ -28,6 +28,7 @@ function admits(rules: readonly object[], caller: object, rule: string = RULE.id
   return policy.admitsCaller(
     { spiffeId: SETTLE, key: RULE.keys[0], operation: 'sign', algorithm: 'ES256', decisionInputs },
     rule,
+    otherClaims,
   );
 }
 
@@ -36,7 +37,6 @@ it.each([
   'claims.github.ref.matches("^refs/tags/v\\\\d+$") && request.bytes > 0',
   `request.bytes > 0 && ${TAG}`,
   'claims.github.environment == "release" && request.bytes > 0',
-  'claims.github.environment == request.digest',
   `!(request.bytes == 0 || !${TAG})`,
   `${TAG} ? request.bytes > 0 : false`,
   `${TAG} && now.getFullYear() == 2020`,
@@ -44,6 +44,27 @@ it.each([
 ])('tells a release job from a pull request under `when: %s`', (when) => {
   expect(admits([allow({ when })], RELEASE)).toBe(true);
   expect(admits([allow({ when })], PULL_REQUEST)).toBe(false);
+});
+
+it.each([
+  [allow({ when: 'claims.github.ref == "refs/tags/" + request.digest' })],
+  [allow({ when: 'request.bytes > 0 && claims.github.ref.endsWith(request.digest)' })],
+  [allow({ when: 'claims.github[request.digest] == "release"' })],
+  [allow({}), deny({ when: 'claims.github.ref != "refs/tags/" + request.digest' })],
+])("needs the requester's value of a claim that a condition compares with the request: %#", (...rules) => {
+  expect(admits(rules, RELEASE, RULE.id, [['gitlab', 'ref']])).toBe(true);
+  expect(admits(rules, PULL_REQUEST, RULE.id, [['github', 'ref']])).toBe(false);
+});
+
+it('needs no such value of any other claim', () => {
+  const rule = allow({ when: `${TAG} && claims.github.environment == request.digest` });
+  expect(admits([rule], RELEASE, RULE.id, [['github', 'ref']])).toBe(true);
+});
+
+it('admits a caller past a deny rule only under an emergency rule that overrides it', () => {
+  const rules = (more: object) => [allow({ emergency: true }), deny({ when: TAG, ...more })];
+  expect(admits(rules({ 'except-emergency': true }), RELEASE)).toBe(true);
+  expect(admits(rules({}), RELEASE)).toBe(false);
 });
 
 it('does not need the statement that came with the request', () => {

@@ -5,6 +5,7 @@ import { canonicalAlgorithmName, isRsaEncryption } from '../../hsm-adapters/algo
 import type {
   Budget,
   CertificateProfile,
+  ClaimName,
   ContentReader,
   Decision,
   ExplainedDecision,
@@ -306,10 +307,10 @@ class CompiledPolicy implements PolicySet {
     return subject === undefined ? own : [...own, ...(this.#pair(subject, key)?.rules ?? [])];
   }
 
-  admitsCaller(query: KeyUseQuery, rule: string): boolean {
+  admitsCaller(query: KeyUseQuery, rule: string, otherClaims: readonly ClaimName[]): boolean {
     return [query, subjectQuery(query) ?? []].flat().every((asked) => {
       const rules = this.#pair(asked.spiffeId, asked.key)?.rules ?? [];
-      return admitsCaller(rules, rule, new EvaluationContext(asked, this.maxClockDoubtMs));
+      return admitsCaller(rules, rule, new EvaluationContext(asked, this.maxClockDoubtMs), otherClaims);
     });
   }
 

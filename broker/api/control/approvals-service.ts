@@ -70,7 +70,7 @@ export function approvalsHandlers(services: ApprovalsServices): ReadonlyMap<stri
   async function ownRequest(caller: Caller, id: string): Promise<ApprovalView | undefined> {
     const view = await approvals.get(id, actorOf(caller));
     if (view === undefined || !isRequester(caller, view.act)) return undefined;
-    return services.admission(caller)(view.act) ? view : undefined;
+    return services.admission(caller)(view.act, view.claimSets) ? view : undefined;
   }
 
   async function denied(caller: Caller, name: ApprovalsMethod): Promise<Failure> {

@@ -27,9 +27,8 @@ export function ownApprovalHandlers(
       listCodec.decode(payload);
       await callerValidator.identify(caller, call, 'Approvals.List');
       const isAdmitted = admission(caller);
-      const views = await approvals.list((act) => isRequester(caller, act) && isAdmitted(act), {
-        limit: MAX_OWN_APPROVALS,
-      });
+      const requested = await approvals.list((act) => isRequester(caller, act), { limit: MAX_OWN_APPROVALS });
+      const views = requested.filter(({ act, claimSets }) => isAdmitted(act, claimSets));
       // The caller may have been frozen meanwhile.
       await callerValidator.identify(caller, call, 'Approvals.List');
       return listCodec.encode({ approvals: views.map(summaryOf) });
@@ -46,7 +45,7 @@ export function ownApprovalHandlers(
       if (view === undefined || !isRequester(caller, view.act)) throw await deny(NOT_YOURS);
       // A thief could otherwise cancel each request of the original.
       if (stopsAtAddress(caller, 'Approvals.Withdraw')) throw await deny(WRONG_NETWORK);
-      if (!admission(caller)(view.act)) throw await deny(NOT_YOURS);
+      if (!admission(caller)(view.act, view.claimSets)) throw await deny(NOT_YOURS);
       const isOpen = view.state === 'open' || view.state === 'approved';
       if (!isOpen) return withdrawCodec.encode({ approval: summaryOf(view) });
       if (unlessNeeded && !(await approvals.leave(id, jobOf(caller))))

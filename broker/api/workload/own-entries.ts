@@ -2,6 +2,7 @@
 
 import { OPERATIONS } from '../../approvals/audit/approval-entries.ts';
 import { citedApproval } from '../../approvals/audit/used-approval.ts';
+import { claimSetsOf } from '../../approvals/request/verified-claims.ts';
 import type { EntryDraft } from '../../audit/entry/entry.ts';
 import { type AttachmentSources, readEvidence, unlessGone } from '../../audit/export/attachments.ts';
 import type { Disclosure } from '../../audit/export/page-writer.ts';
@@ -10,6 +11,7 @@ import { isKeyUse } from '../../audit/tlog/heads/last-use.ts';
 import type { Caller } from '../../identity/caller.ts';
 import { actsFor } from '../../identity/caller-facts.ts';
 import type { IsAdmitted } from '../../keyuse/withdrawal.ts';
+import type { OpeningFacts } from '../../state/tables/approval-rows.ts';
 
 export const TRAIL_OPERATION = 'get-trail';
 
@@ -41,8 +43,11 @@ export function ownDisclosure(
 
 /** True for an approval request, or a use of one, under a rule that denies the caller. */
 export function hidesApproval(entry: EntryDraft, isAdmitted: IsAdmitted): boolean {
-  if (isApprovalRequest(entry)) return !isAdmitted(membersOf(entry.detail?.['act']));
-  return citedApproval(entry) !== undefined && !isAdmitted(entry);
+  if (isApprovalRequest(entry)) {
+    const { claimSets } = membersOf(entry.detail?.['facts']) as Partial<OpeningFacts>;
+    return !isAdmitted(membersOf(entry.detail?.['act']), claimSets);
+  }
+  return citedApproval(entry) !== undefined && !isAdmitted(entry, claimSetsOf(entry.attested));
 }
 
 function isApprovalRequest({ kind, operation }: EntryDraft): boolean {

@@ -11,8 +11,8 @@ import { editYaml } from '../../fakes/instance-config.ts';
 const github = new FakeIssuer('github');
 const REQUEST = { key: 'billing/invoices', algorithm: 'ES256', message: Buffer.from('advisory') } as const;
 const RETRY = { requestId: Buffer.from('release-of-run-4711') };
-const RELEASE = { ref: 'refs/tags/v1', run_id: '1' };
-const PULL_REQUEST = { ref: 'refs/pull/9/merge', run_id: '2' };
+const RELEASE = { ref: 'refs/tags/v1', run_id: '1', sha: '8' };
+const PULL_REQUEST = { ref: 'refs/pull/9/merge', run_id: '2', sha: '8' };
 const since = new Date(Date.now() - 60_000).toISOString();
 let instance: RunningInstance;
 let id: string;
@@ -37,7 +37,7 @@ async function prepare(directory: string) {
     workloads: ["${github.spiffeId}"]
     keys: [billing/invoices]
     operations: [sign]
-    when: claims.github.ref.startsWith("refs/tags/") && request.bytes > 0
+    when: claims.github.ref.startsWith("refs/tags/") && string(request.bytes) == claims.github.sha
     limits: [{max: 1, per: 1h, by: workload}]
     quorum: {approvals: 1, of: release, within: 1h, uses: 2, bind: none}
 groups: {release: [anna]}
@@ -56,21 +56,27 @@ beforeAll(async () => {
 });
 afterAll(() => instance?.stop());
 
-it("a job that the rule denies can neither read nor withdraw the release's request, even under `bind: none`", async () => {
-  await using denied = await job(PULL_REQUEST);
-  expect(await denied.listApprovals()).toEqual([]);
-  expect(await trailOf(denied)).not.toContain(id);
-  for (const call of [
-    () => denied.withdrawApproval(id),
-    () => denied.getReceipt(leafIndex),
-    () => denied.sign(REQUEST),
-    () => denied.sign(REQUEST, RETRY),
-  ]) {
-    const { reason, message, metadata } = await refusal(call());
-    expect(reason).toBe('POLICY_DENIED');
-    expect(JSON.stringify([message, metadata])).not.toContain(id);
-  }
-});
+it.each([
+  ['for its claims', PULL_REQUEST],
+  ['because its claims do not fit the request', { ...RELEASE, sha: '9' }],
+])(
+  'a job that the rule denies %s can neither read nor withdraw the request, even under `bind: none`',
+  async (_, claims) => {
+    await using denied = await job(claims);
+    expect(await denied.listApprovals()).toEqual([]);
+    expect(await trailOf(denied)).not.toContain(id);
+    for (const call of [
+      () => denied.withdrawApproval(id),
+      () => denied.getReceipt(leafIndex),
+      () => denied.sign(REQUEST),
+      () => denied.sign(REQUEST, RETRY),
+    ]) {
+      const { reason, message, metadata } = await refusal(call());
+      expect(reason).toBe('POLICY_DENIED');
+      expect(JSON.stringify([message, metadata])).not.toContain(id);
+    }
+  },
+);
 
 it('another run that the rule admits does both, although the limit is exhausted', async () => {
   await using admitted = await job({ ...RELEASE, run_id: '3' });
