@@ -99,10 +99,12 @@ class Selection {
   #ofObject(object: Facts, reads: readonly ContentRead[], depth: number): InputValue | undefined {
     const isClaims = depth === 0 && this.#type === 'jwt';
     const members: Record<string, InputValue> = {};
+    const byName = Map.groupBy(reads, ({ path }) => memberName(path[depth]));
+    const ofAll = byName.get(MEMBERS) ?? [];
     let hasOthers = false;
     for (const name of Object.keys(object)) {
       const isFixed = isClaims && JWT_FIELDS.has(name);
-      const own = isFixed ? ALL_MEMBERS : reads.filter(({ path }) => selectsMember(path[depth], name));
+      const own = isFixed ? ALL_MEMBERS : (byName.get(name)?.concat(ofAll) ?? ofAll);
       if (own.length === 0) {
         hasOthers = true;
         continue;
@@ -148,8 +150,9 @@ function selectsItem(step: ContentStep | undefined, index: number): boolean {
   return typeof step === 'object' ? step.items : step === String(index);
 }
 
-function selectsMember(step: ContentStep | undefined, name: string): boolean {
-  return typeof step === 'object' ? step.members : step === name;
+/** Returns `MEMBERS` for a step that selects every member. */
+function memberName(step: ContentStep | undefined): ContentStep | undefined {
+  return typeof step === 'object' && step.members ? MEMBERS : step;
 }
 
 /** Returns undefined unless `value` is an entry's `inputs.typed`. */
