@@ -5,6 +5,7 @@ import { afterEach, beforeEach, describe, expect, it } from 'vitest';
 import { SETTLE } from '../../test/fakes/approvals/approval-fixture.ts';
 import { RepeatFixture } from '../../test/fakes/key-use/idempotency-fixture.ts';
 import { failureOf } from '../../test/fakes/key-use/key-use-fixture.ts';
+import { canonicalize } from '../audit/entry/canonical.ts';
 
 const MARKER = 'marker-4711';
 const policyText = (people): string => `
@@ -69,4 +70,49 @@ it('approves and signs an empty message', async () => {
   const request = { key: 'a/raw', message: Buffer.alloc(0) };
   await broker.approve(await ask('Sign', request));
   expect(await broker.call('Sign', request)).toHaveProperty('signature');
+});
+
+describe('an auditor computes the approved digest from what was signed', () => {
+  async function signed(method, request) {
+    await broker.approve(await ask(method, request));
+    const response = await broker.call(method, request);
+    const { act } = broker.log.entries.findLast(({ kind }) => kind === 'approval').detail;
+    return { response, approved: act.content.sha256 };
+  }
+  const digestOf = (fields: object) => hash('sha256', canonicalize(fields), 'base64url');
+
+  it('for a JWT', async () => {
+    const sent = Buffer.from('{"sub":"u1","aud":"api","iban":"DE02"}');
+    const request = { key: 'a/typed', claims: sent, lifetimeSeconds: 60, notBefore: 'now' };
+    const { response, approved } = await signed('SignJwt', request);
+    const [header, payload] = response.jwt
+      .split('.', 2)
+      .map((part) => JSON.parse(Buffer.from(part, 'base64url')));
+    const { iat, exp, nbf: _nbf, jti: _jti, ...claims } = payload;
+    const fields = { claims, header: { typ: header.typ }, lifetime: exp - iat, notBefore: 'now' };
+    expect(digestOf(fields)).toBe(approved);
+  });
+
+  const subjects = [
+    { name: 'b', digest: { sha512: 'cd'.repeat(64), sha256: 'ef'.repeat(32) } },
+    { name: 'a', digest: { sha256: 'ab'.repeat(32) } },
+  ];
+  const statementType = 'https://in-toto.io/Statement/v1';
+  const predicateType = 'https://example.org/test';
+  const subject = `sha256:${'ab'.repeat(32)} sha256:${'ef'.repeat(32)}+sha512:${'cd'.repeat(64)}`;
+  it.each([
+    ['text/plain', 'pay 100', {}],
+    [
+      'application/vnd.in-toto+json',
+      JSON.stringify({ _type: statementType, subject: subjects, predicateType, predicate: {} }),
+      { statementType, predicateType, subjects, subject },
+    ],
+  ])('for an envelope of %s', async (type, text, more) => {
+    const request = { key: 'a/typed', payloadType: type, payload: Buffer.from(text) };
+    const { response, approved } = await signed('SignDsse', request);
+    const { payloadType, payload } = JSON.parse(Buffer.from(response.envelope));
+    const bytes = Buffer.from(payload, 'base64');
+    const fields = { payloadType, payload: `${bytes}`, bytes: bytes.length, sha256: hash('sha256', bytes) };
+    expect(digestOf({ ...fields, ...more })).toBe(approved);
+  });
 });
