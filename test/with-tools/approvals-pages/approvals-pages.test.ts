@@ -4,7 +4,7 @@ import { readFileSync } from 'node:fs';
 import { appendFile, readFile, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import type { Page } from 'playwright-core';
-import { afterAll, afterEach, beforeAll, beforeEach, expect, test } from 'vitest';
+import { afterAll, afterEach, beforeAll, beforeEach, expect, onTestFinished, test } from 'vitest';
 import type { LastmileClient } from '../../../broker/client/client.ts';
 import type { ControlClient } from '../../../broker/client/control-client.ts';
 import { type RunningInstance, startInstance } from '../../fakes/instance/instance.ts';
@@ -347,6 +347,24 @@ test('the page lists recently closed requests with their votes, and hides those 
   await page.getByText('Rejected: twice').waitFor();
   expect(await fieldsOf(page, '#approval-votes')).toEqual({ carol: 'Approved', bob: 'Rejected: twice' });
   expect(await page.locator('#approve').isVisible()).toBe(false);
+});
+
+test.each([
+  [{ ok: true, body: { content: btoa('pay 1 to DE02') } }, 'does not match the digest'],
+  [{ ok: false, reason: 'not-found', message: 'gone' }, 'does not have the content'],
+])('the page shows no content and casts no vote if the broker answers with %j', async (json, alert) => {
+  const { page } = carol;
+  await using billing = await workload(instance, 'billing');
+  const request = { key: 'payments/statements', payloadType: 'text/plain', payload: 'pay 999 to FR14' };
+  const id = (await refusal(billing.signDsse(request))).metadata['approval'];
+  await page.route('**/api/attachment', (route) => route.fulfill({ json }));
+  onTestFinished(() => page.unrouteAll());
+  await signIn(carol, `#${id}`);
+  await page.locator('#approval-content .alert').waitFor();
+  expect(await page.textContent('#approval-content')).toContain(alert);
+  expect(await page.textContent('main')).not.toMatch(/pay \d+ to/);
+  await press(page, 'Approve with your passkey', 'so you cannot approve');
+  expect(await billing.listApprovals()).toContainEqual(expect.objectContaining({ id, approvals: 0 }));
 });
 
 test("an anonymous browser can neither list approvals through the approvers' web API nor connect to the control listener", async () => {
