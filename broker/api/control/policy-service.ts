@@ -35,6 +35,7 @@ export interface PolicyVersions {
   check(content: Uint8Array, file: string, before?: Uint8Array): Promise<PolicyCheck>;
   /** Reloads the policy file. @throws Failure listing the file's errors */
   reload(): Promise<{ readonly hash: string }>;
+  checkLaggingFile?(): Promise<void>;
   /** Returns why the edit was not recorded, or undefined. `audit` writes its entry, and returns the leaf index. */
   announce(edit: PolicyEdit, audit: () => Promise<number>): Promise<string | undefined>;
   /** Returns a stored policy, or undefined if there is none. An empty hash selects the active policy. */
@@ -234,6 +235,7 @@ export function servePolicies(
     if (edit) return { editRefusal: await announce(edit, permission) };
     if (configEdit) return { editRefusal: await announceConfig(configEdit, permission) };
     if (policyHash !== '') requireHash(policyHash);
+    await policies().checkLaggingFile?.();
     const active = policies().current.hash;
     const wanted = policyHash === '' ? active : policyHash;
     const stored = clusterPolicy ?? policies();

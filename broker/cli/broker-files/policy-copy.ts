@@ -32,5 +32,12 @@ async function replaceStored(
   const current = await readPolicyFile(file);
   if (current.equals(content)) return undefined;
   if (!(await isStoredPolicy(client, current))) return 'it has other edits';
-  return (await replaceFile(file, content, { expected: current })) ? undefined : 'it changed meanwhile';
+  if (!(await replaceFile(file, content, { expected: current }))) return 'it changed meanwhile';
+  await reportCaughtUp(client);
+  return undefined;
+}
+
+/** GetPolicy makes the broker look at a lagging file, so that even an immediate revert counts. Its watcher is the fallback. */
+export async function reportCaughtUp(client: ControlClient): Promise<void> {
+  await Promise.allSettled([client.admin('GetPolicy', {})]);
 }

@@ -109,7 +109,7 @@ export const RECOVERY_HOLD = z.object({
   fallback: z.object({ active: z.string(), latest: z.string() }).optional(),
   /** The hash of a file that an operator has decided against, and that the broker cannot overwrite. */
   dismissed: z.string().optional(),
-  /** The policies that the API has replaced since the file last had the active one. */
+  /** The policies that the API has replaced, or that the file has had, since the file last had the active one. */
   replaced: z.array(z.string()).optional(),
   /** Set if an activation began the hold, and no recovery. Then only `dismissed` and `replaced` are held. */
   isByActivation: z.boolean().optional(),

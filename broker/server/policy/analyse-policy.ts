@@ -13,6 +13,7 @@ import {
   type StoredText,
 } from '../../../policy/diff/lasting-overlaps.ts';
 import { isWithinOneTenant } from '../../../policy/diff/tenant-diff.ts';
+import { undoesAny } from '../../../policy/diff/undone-changes.ts';
 import { weakenedQuorums } from '../../../policy/diff/weakened-quorums.ts';
 import { planCarry } from '../../../policy/load/carry.ts';
 import { type ActivePolicy, readActivePolicy, readPolicyChange } from '../../../policy/load/change.ts';
@@ -56,7 +57,12 @@ export async function analysePolicy(policy: PolicyToRead): Promise<PolicyReadRes
     warnings: [...ending, ...loaded.warnings, ...profiles.warnings],
   });
   if (issues.length > 0 || active === undefined || policy.skipsDiff) {
-    return { ...checked, ...NOT_COMPARED, lastingOverlaps: overlapMarkOf(loaded) };
+    return {
+      ...checked,
+      ...NOT_COMPARED,
+      lastingOverlaps: overlapMarkOf(loaded),
+      isOutdated: isOutdated(policy),
+    };
   }
   const old = { ...active, loaded: withOverlaps(active.loaded, policy.lastingOverlaps) };
   const keepsAll = policy.keepsOverlaps === true && policy.lastingOverlaps === undefined;
@@ -68,6 +74,10 @@ export async function analysePolicy(policy: PolicyToRead): Promise<PolicyReadRes
     lastingOverlaps: keepsAll ? undefined : overlapMarkOf(next.loaded),
     ...compared(old, next, asksForGain, options),
   };
+}
+
+function isOutdated({ bytes, before, staleOrigins }: PolicyToRead): boolean {
+  return before !== undefined && staleOrigins !== undefined && undoesAny(bytes, before, staleOrigins);
 }
 
 /** Matching every rule with every known workload is slow, and yields only warnings. */

@@ -1,5 +1,6 @@
 /** Decides which policy a standalone broker starts with, and whether it may. `config check` asks the same functions. */
 
+import { undoesAny } from '../../../policy/diff/undone-changes.ts';
 import { readPolicyChange } from '../../../policy/load/change.ts';
 import { PolicyError } from '../../../policy/source/source-issue.ts';
 import type { KnownPolicy } from '../../state/tables/policy-rows.ts';
@@ -42,16 +43,30 @@ export async function checkAtStart(
   return { differences, counts, weakened, mark: reading.lastingOverlaps };
 }
 
-/** Returns the policy file, or the stored policy if the file is held back. @throws StateError */
-export async function fileUnlessHeld(
-  { file, history, hold }: Pick<StartContext, 'file' | 'history' | 'hold'>,
-  active = '',
-): Promise<Uint8Array> {
+type HoldContext = Pick<StartContext, 'file' | 'history' | 'hold'>;
+
+/** Returns the policy file, or the stored policy if the file is held back or outdated. @throws StateError */
+export async function fileUnlessHeld(context: HoldContext, active = ''): Promise<Uint8Array> {
+  const { file, history, hold } = context;
   const bytes = await readPolicyFile(file);
-  if (!hold.holds(policyHash(bytes), active)) return bytes;
   const stored = await history.read(active);
-  if (stored === undefined) throw nothingToServeError(file, hold.latest(active));
-  return stored;
+  if (hold.holds(policyHash(bytes), active)) {
+    if (stored === undefined) throw nothingToServeError(file, hold.latest(active));
+    return stored;
+  }
+  const origins = await readStaleOrigins(context, policyHash(bytes), active);
+  if (stored === undefined || origins.length === 0) return bytes;
+  return undoesAny(bytes, stored, origins) ? stored : bytes;
+}
+
+/** Returns the stored texts of `RecoveryHold.staleOrigins`. */
+export async function readStaleOrigins(
+  { history, hold }: HoldContext,
+  file: string,
+  active: string,
+): Promise<Uint8Array[]> {
+  const texts = await Promise.all(hold.staleOrigins(file, active).map((hash) => history.read(hash)));
+  return texts.filter((text) => text !== undefined);
 }
 
 /** A restored state lacks a policy that is newer than its backup. The file stands in only if it has that very text. */

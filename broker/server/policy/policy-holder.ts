@@ -51,7 +51,7 @@ import {
   writePolicyFile,
 } from './history.ts';
 import { LastingOverlaps, type OverlapMark, withOverlaps } from './overlap-mark.ts';
-import { checkAtStart, fileUnlessHeld, keepIfLost } from './policy-at-start.ts';
+import { checkAtStart, fileUnlessHeld, keepIfLost, readStaleOrigins } from './policy-at-start.ts';
 import {
   activatePolicy,
   CANNOT_COMPARE_MESSAGE,
@@ -69,7 +69,7 @@ import {
   type PolicyToRead,
   readPolicy,
 } from './reader.ts';
-import { heldFileMessage } from './recovery-hold.ts';
+import { heldFileMessage, outdatedFileMessage } from './recovery-hold.ts';
 import { FileRefusal, fallbackAlarm, type RefusalCause, refusalAlarm } from './refusal-alarms.ts';
 import { weakeningNote } from './weakening.ts';
 
@@ -93,7 +93,7 @@ export interface SharedStart {
   readonly note: ActivationNote;
 }
 
-type HowToRead = Pick<PolicyToRead, 'asksForGain' | 'skipsDiff' | 'lastingOverlaps'>;
+type HowToRead = Pick<PolicyToRead, 'asksForGain' | 'skipsDiff' | 'lastingOverlaps' | 'staleOrigins'>;
 
 export interface CompiledPolicy extends WithFirstFindings {
   readonly policy: PolicySet;
@@ -130,7 +130,7 @@ const DAY_MS = 86_400_000;
  * Applies changes one at a time. An invalid file leaves the old policy active, and is audited and shown in `status`.
  * Under `governance` the file is ignored, even across restarts: a replacement must be proposed, approved and
  * activated by hash. A cluster also ignores the file: `cluster/` decides and calls `adopt`.
- * `RecoveryHold` keeps a file with a superseded policy from being applied.
+ * `RecoveryHold` keeps a file with a superseded policy, or with an edit of one, from being applied.
  */
 export class PolicyHolder {
   #options: PolicyHolderOptions;
@@ -268,6 +268,7 @@ export class PolicyHolder {
       active: this.#policy.hash,
       isGoverned: this.#policy.governance !== undefined,
       isShared: this.#clusterHash !== undefined,
+      wasActive: this.#options.hold.holds(this.#seenHash, this.#policy.hash),
     };
     return [refusalAlarm(this.#refusal.id, facts)];
   }
@@ -371,6 +372,7 @@ export class PolicyHolder {
       if (hash === hold.dismissed) return this.#policy;
       // The recovery may have known only the hash, and an activation by hash needs the text.
       await history.keep(bytes);
+      await hold.noteStale(hash);
       throw new FileRefusal(
         'policy-file-held',
         heldFileMessage(hash, this.#policy.hash, this.#policy.governance !== undefined),
@@ -381,6 +383,7 @@ export class PolicyHolder {
       await this.#requireValid(bytes);
       throw new FileRefusal('policy-file-needs-approval', GOVERNED_FILE_MESSAGE);
     }
+    await this.#requireCaughtUp(bytes, hash);
     // Whoever can change the file has access to the host.
     return this.#replaceBy({ bytes, by: '', takeProof: async () => true });
   }
@@ -389,6 +392,21 @@ export class PolicyHolder {
   async #requireValid(bytes: Uint8Array): Promise<void> {
     const { loaded } = await this.#readAgainst(bytes, await this.#activeText(), { skipsDiff: true });
     if (loaded.issues.length > 0) throw new PolicyError(loaded.issues);
+  }
+
+  /** Judges by the content, because a deployment tool may never give the file the active policy. @throws FileRefusal */
+  async #requireCaughtUp(bytes: Uint8Array, hash: string): Promise<void> {
+    const staleOrigins = await readStaleOrigins(this.#options, hash, this.#policy.hash);
+    if (staleOrigins.length === 0) return;
+    const how = { skipsDiff: true, staleOrigins };
+    const { loaded, isOutdated } = await this.#readAgainst(bytes, await this.#activeText(), how);
+    if (loaded.issues.length > 0) throw new PolicyError(loaded.issues);
+    if (isOutdated) throw new FileRefusal('policy-file-held', outdatedFileMessage(this.#options.file));
+  }
+
+  /** Sees at once that a command has updated a lagging file, whose next edit may otherwise come before the watcher. */
+  async checkLaggingFile(): Promise<void> {
+    if (this.#options.hold.isOn) await this.#reloadQuietly();
   }
 
   /** Records who is about to edit the file. Returns why it did not, or undefined. */

@@ -13,7 +13,7 @@ import {
   policy,
   propose,
 } from '../../../test/fakes/approvals/governance-fixture.ts';
-import { expectAlarm } from '../../../test/fakes/monitoring/alarms.ts';
+import { commandsOf, expectAlarm } from '../../../test/fakes/monitoring/alarms.ts';
 import { analysePolicy } from './analyse-policy.ts';
 import type { PolicyHolder } from './policy-holder.ts';
 import * as reader from './reader.ts';
@@ -168,7 +168,7 @@ describe('a read-only policy file', () => {
     await symlink('p'.repeat(255), fixture.file);
   });
 
-  it('undoes no activation at a reload or a restart, raises no alarm, and counts again once it changes', async () => {
+  it('undoes no activation at a reload or a restart, raises no alarm, and counts again once it has their changes', async () => {
     let held = await startAfter(OPEN);
     await apply(held, GUARDED);
     await held.amend((active) => Buffer.from(plus(Buffer.from(active).toString(), 'a')), ALICE);
@@ -177,10 +177,56 @@ describe('a read-only policy file', () => {
     expect((await held.reload()).hash).toBe(active);
     held = await fixture.open();
     expect([held.current.hash, held.refusalAlarms(), held.isHeld]).toEqual([active, [], false]);
-    await writeFile(fixture.file, plus(GUARDED, 'b'));
-    expect((await held.reload()).hash).toBe(hashOf(plus(GUARDED, 'b')));
+    const edited = plus(plus(GUARDED, 'a'), 'b');
+    await writeFile(fixture.file, edited);
+    expect((await held.reload()).hash).toBe(hashOf(edited));
     await writeFile(fixture.file, OPEN);
     expect((await held.reload()).hash).toBe(hashOf(OPEN));
+  });
+
+  describe.each(['a reload', 'a start'])('at %s', (when) => {
+    async function deploy(held: PolicyHolder, text: string): Promise<PolicyHolder> {
+      await writeFile(fixture.file, text);
+      if (when === 'a start') return fixture.open();
+      await Promise.allSettled([held.reload()]);
+      return held;
+    }
+
+    it('is held and reported if it was edited while it lagged, until it has caught up', async () => {
+      let held = await startAfter(OPEN);
+      await apply(held, GUARDED);
+      held = await deploy(held, plus(OPEN, 'a'));
+      expect(held.current.hash).toBe(hashOf(GUARDED));
+      const alarm = await expectAlarm('policy-file-held', held.refusalAlarms());
+      expect(commandsOf(alarm).map(([, verb]) => verb)).toEqual(['show', 'apply']);
+      held = await deploy(held, GUARDED);
+      expect(held.refusalAlarms()).toEqual([]);
+      held = await deploy(held, plus(OPEN, 'a'));
+      expect(lastDetail()).toMatchObject({ after: hashOf(plus(OPEN, 'a')), override: true });
+    });
+
+    it('is held if it was made from a policy between its own and the active one', async () => {
+      let held = await startAfter(OPEN);
+      await apply(held, plus(OPEN, 'removed'));
+      await apply(held, GUARDED);
+      held = await deploy(held, plus(plus(GUARDED, 'removed'), 'a'));
+      expect(held.current.hash).toBe(hashOf(GUARDED));
+    });
+
+    it('applies an edit of the active policy, although it never had that policy', async () => {
+      let held = await startAfter(plus(OPEN, 'removed'));
+      await apply(held, OPEN);
+      await apply(held, GUARDED);
+      held = await deploy(held, plus(GUARDED, 'a'));
+      expect([held.current.hash, held.refusalAlarms()]).toEqual([hashOf(plus(GUARDED, 'a')), []]);
+    });
+  });
+
+  it('is held after more changes than are compared one by one', async () => {
+    const held = await startAfter(plus(OPEN, 'removed'));
+    for (let i = 0; i < 10; i++) await apply(held, `# ${i}\n${OPEN}`);
+    await writeFile(fixture.file, plus(plus(OPEN, 'removed'), 'a'));
+    await expect(held.reload()).rejects.toThrow('outdated');
   });
 
   it('is held in the form that the previous release reads', async () => {

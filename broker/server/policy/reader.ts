@@ -38,6 +38,8 @@ export interface PolicyToRead {
   /** Keys that have different material on each of their tokens. */
   readonly several?: readonly PerTokenKeys[] | undefined;
   readonly asksForGain?: boolean;
+  /** Policies that preceded `before`, and from which `bytes` may have been made. */
+  readonly staleOrigins?: readonly Uint8Array[];
 }
 
 export interface PolicyReadResult extends WithFirstFindings {
@@ -47,6 +49,8 @@ export interface PolicyReadResult extends WithFirstFindings {
   readonly differences: readonly string[];
   /** True if `differences` names nothing outside one tenant's file. */
   readonly isWithinOneTenant?: boolean;
+  /** True if the policy undoes the change from one of `staleOrigins` to `before`. Only set with `skipsDiff`. */
+  readonly isOutdated?: boolean;
   readonly voidWarning?: string;
   /** The mark to activate the policy with. It is `loaded.lasting`. */
   readonly lastingOverlaps?: OverlapMark;

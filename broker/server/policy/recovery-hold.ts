@@ -1,6 +1,6 @@
 /**
  * Keeps a stale policy file from undoing policy changes. A recovery or an activation through the API begins the hold,
- * which lasts until the file has the active policy. Meanwhile only an activation by hash brings a held policy back.
+ * which lasts until the file has the active policy. Meanwhile only the API brings a held policy back, or an edit of one.
  */
 
 import { basename, join } from 'node:path';
@@ -13,6 +13,9 @@ import { STATE_FILES } from '../../common/state-files/table.ts';
 import { StateError } from '../../state/sqlite/database.ts';
 
 type HoldRecord = Omit<z.infer<typeof RECOVERY_HOLD>, 'earlier'> & { readonly earlier: readonly string[] };
+
+/** Each costs a parse of the whole policy. */
+const MAX_LATEST_ORIGINS = 4;
 
 /** All policies are named by hash. Changes are durable on return, and must not run concurrently. */
 export class RecoveryHold {
@@ -52,6 +55,22 @@ export class RecoveryHold {
     const { earlier, replaced = [], dismissed } = this.#record;
     if (this.isAfterRecovery) return earlier.includes(file);
     return file === dismissed || replaced.includes(file);
+  }
+
+  /**
+   * Returns the superseded policies from which an edited `file` may have been made: the first one, and the latest ones.
+   * A file from any other lacks the latest changes too, unless those cancel out.
+   */
+  staleOrigins(file: string, active: string): readonly string[] {
+    if (file === active || file === this.latest(active)) return [];
+    const { replaced = [] } = this.#record;
+    return [...replaced.slice(0, 1), ...replaced.slice(1).slice(-MAX_LATEST_ORIGINS)];
+  }
+
+  /** Records that the file has a held policy, so that an edit of that is held too. */
+  async noteStale(file: string): Promise<void> {
+    const { replaced = [] } = this.#record;
+    if (!replaced.includes(file)) await this.#store({ ...this.#record, replaced: [...replaced, file] });
   }
 
   /** Returns the policy that should be active, which is `active` itself unless that is a fallback. */
@@ -105,9 +124,17 @@ const activation = (hash: string): string => lastmile`policy activate --hash ${h
 export function heldFileMessage(file: string, active: string, isGoverned: boolean): string {
   const approval = isGoverned ? `${lastmile`policy propose --reason '…'`} and, once it is approved, ` : '';
   return [
-    'the policy file has a policy that was superseded: do not edit it, which would bring back its old rules',
+    'the policy file has a policy that was superseded',
     `to keep the stored policy, run ${activation(active)}`,
     `to return to the file's policy, run ${approval}${activation(file)}`,
+  ].join('\n');
+}
+
+export function outdatedFileMessage(path: string): string {
+  return [
+    'the policy file is outdated: it lacks a change that was made since it last had the active policy',
+    `to make your edits again in the active policy, run ${lastmile`policy show --out ${path}`}`,
+    `to undo that change on purpose, run ${lastmile`policy apply ${path} --reason '…'`}`,
   ].join('\n');
 }
 

@@ -9,7 +9,7 @@ const CAUSES = {
   'policy-file-invalid': 'is invalid or unreadable',
   'policy-file-needs-approval': 'needs approval',
   'policy-file-differs-from-cluster': 'cannot change it',
-  'policy-file-held': 'was superseded',
+  'policy-file-held': 'would undo a later change',
 } satisfies Partial<Record<AlarmId, string>>;
 
 export type RefusalCause = keyof typeof CAUSES;
@@ -33,6 +33,8 @@ interface RefusedFile {
   readonly isGoverned: boolean;
   /** True in a cluster. */
   readonly isShared: boolean;
+  /** True if the file has an earlier policy unchanged. */
+  readonly wasActive: boolean;
 }
 
 const KEEP = 'the active policy is the right one';
@@ -48,7 +50,7 @@ export function refusalAlarm(id: RefusalCause, refused: RefusedFile): Alarm {
 }
 
 function remedyOf(id: RefusalCause, refused: RefusedFile): Remedy {
-  const { file, active } = refused;
+  const { file } = refused;
   switch (id) {
     case 'policy-file-invalid':
       return [
@@ -63,15 +65,19 @@ function remedyOf(id: RefusalCause, refused: RefusedFile): Remedy {
     case 'policy-file-differs-from-cluster':
       return [...revert(refused), ...apply(refused)];
     case 'policy-file-held':
-      return [
-        {
-          command: activation(active),
-          when: KEEP,
-          note: 'keep it; editing the file would bring back its old rules',
-        },
-        ...apply(refused),
-      ];
+      return refused.wasActive ? [...revert(refused), ...apply(refused)] : editAgainOrApply(file);
   }
+}
+
+function editAgainOrApply(file: string): Remedy {
+  return [
+    {
+      command: lastmileLine`policy show --out ${file}`,
+      when: KEEP,
+      note: 'run it where the file is edited, and make your edits again',
+    },
+    { command: lastmileLine`policy apply ${file} --reason '…'`, when: CHANGE },
+  ];
 }
 
 /** A standalone broker writes an activated policy to the file, and keeps the text that this replaces. */

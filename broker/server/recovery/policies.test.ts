@@ -203,6 +203,20 @@ describe('after a restore', () => {
     expect(await apply(OLD)).toEqual(green(OLD));
   });
 
+  it.each(['the restore', 'the broker'])('holds an edit of a superseded file that %s saw', async (seer) => {
+    await restoreWith(seer === 'the restore' ? OLD : LATER);
+    if (seer === 'the broker') {
+      putFile(OLD);
+      await start();
+    }
+    putFile(`${OLD}# edited\n`);
+    await start();
+    expect([holder.current.hash, holder.refusal]).toEqual([
+      hashOf(STORED),
+      expect.stringContaining('outdated'),
+    ]);
+  });
+
   it('keeping the stored policy rewrites the file, and allows reverts again', async () => {
     await restoreWith(OLD);
     await start();

@@ -86,6 +86,9 @@ export async function holdSupersededPolicies(
   const hold = await RecoveryHold.open(directory);
   await hold.begin(found, active, logged.enforcedAfter(latest));
   // The broker checks the file again, and reports one that it cannot read.
-  const file = await readPolicyFile(config.policy).then(policyHash, () => active);
-  return hold.holds(file, active) ? { supersededPolicyFile: file } : {};
+  const bytes = await readPolicyFile(config.policy).catch(() => undefined);
+  if (bytes === undefined || !hold.holds(policyHash(bytes), active)) return {};
+  const file = await history.keep(bytes);
+  await hold.noteStale(file);
+  return { supersededPolicyFile: file };
 }

@@ -1,6 +1,14 @@
 /** Changes the policy of a single broker without `governance`, from its host and from a directory with only a profile. */
 
-import { appendFileSync, cpSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import {
+  appendFileSync,
+  cpSync,
+  readFileSync,
+  renameSync,
+  rmSync,
+  symlinkSync,
+  writeFileSync,
+} from 'node:fs';
 import { dirname, join } from 'node:path';
 import { afterAll, beforeAll, expect, it } from 'vitest';
 import { Guide } from '../../fakes/commands/guide.ts';
@@ -151,4 +159,25 @@ it('`workload remove` asks for the votes of a quorum that it removes, even on th
   await vote(approval);
   await run('workload remove job');
   expect(await active()).not.toContain('workload.job.a');
+});
+
+it('takes no edit of a file that lags, and an immediate one of a file that a command has updated', async () => {
+  const file = join(instance.directory, 'policy.yaml');
+  await run('workload add orders --key orders/jwt --allow sign');
+  const before = await active();
+  // The name is so long that the broker cannot create the temporary file for the atomic replacement.
+  const target = join(instance.directory, 'p'.repeat(255));
+  renameSync(file, target);
+  symlinkSync(target, file);
+  await run('workload remove orders', 'remote');
+  appendFileSync(file, '# edited\n');
+  expect((await attempt('policy reload')).err).toContain('the policy file is outdated');
+  expect((await attempt('status')).out).toContain('would undo a later change');
+  expect(await active()).not.toContain('workload.orders');
+
+  renameSync(target, file);
+  await run(`policy show --out ${file}`);
+  writeFileSync(file, before);
+  await run('policy reload');
+  expect(await active()).toBe(before);
 });

@@ -6,7 +6,8 @@ import { commandName, lastmile } from '../../../common/command-hint.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import { decodeForEditing } from '../../../common/text/decode.ts';
 import type { PolicyActivation__Output } from '../../../proto/gen/lastmile/v1/PolicyActivation.ts';
-import { recordBase } from '../../broker-files/file-base.ts';
+import { isInstancePolicy, recordBase } from '../../broker-files/file-base.ts';
+import { reportCaughtUp } from '../../broker-files/policy-copy.ts';
 import { positiveInteger } from '../../input/arguments.ts';
 import { CONTROL } from '../../runner/connections.ts';
 import { commandsOf } from '../../runner/runner.ts';
@@ -95,16 +96,21 @@ function addShow(policy: Command, context: CliContext): void {
           advice: `${lastmile`policy history`} lists the hashes; in a cluster, another member may have the text`,
         });
       }
-      // Only `--json` says whether the policy is active.
-      if (stored.inForce !== undefined || flags.json !== true) return stored;
-      const active = await readStoredPolicy(client, '');
-      return { ...stored, inForce: active?.policyHash === stored.policyHash };
+      const needsActive = flags.json === true || flags.out !== undefined;
+      const active = needsActive && !stored.inForce ? await readStoredPolicy(client, '') : stored;
+      return { ...stored, active, client };
     },
     data: ({ content }, { flags }) => (flags.out === undefined ? printableFile(textOf(content)) : content),
-    json: ({ policyHash, inForce, content }) => ({ policyHash, inForce, content: textOf(content) }),
-    async verdict({ content }, { flags: { out, hash } }) {
-      // Whoever asks for an earlier policy means to undo the changes since then, so that file has no base.
-      if (out !== undefined) await recordBase(context, out, hash === undefined ? content : undefined);
+    json: ({ policyHash, active, content }) => ({
+      policyHash,
+      inForce: active?.policyHash === policyHash,
+      content: textOf(content),
+    }),
+    async verdict({ active, client }, { flags: { out } }) {
+      if (out === undefined) return;
+      if (isInstancePolicy(context, out)) await reportCaughtUp(client);
+      // Whoever asks for an earlier policy means to undo the changes up to the active one.
+      if (active !== undefined) await recordBase(context, out, active.content);
     },
   });
 }

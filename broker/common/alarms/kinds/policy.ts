@@ -24,8 +24,8 @@ export const POLICY_ALARMS = {
   'policy-file-held': {
     severity: 'warning',
     about: 'files',
-    cause: 'The policy file has a superseded policy, after a recovery or a late deployment.',
-    ends: 'Activate one of the two policies by its hash.',
+    cause: 'The policy file has a superseded policy, or an edit of one, and would undo a later change.',
+    ends: 'Put the active policy into the file, or apply the file through the API.',
   },
   'policy-superseded': {
     severity: 'critical',
