@@ -386,6 +386,8 @@ export interface PolicySet extends ApprovalPolicy {
   hasSignRule(key: string): boolean;
   /** False if a rule asks for votes before the key signs, and none allows `sign-certificate` with it. */
   mayBeIssuer(key: string): boolean;
+  /** Returns the quorums of the allow rules that name the key. */
+  quorumsOnKey(key: string): Quorum[];
   /** True if an allow rule with `claim-key` names the key. It reads every rule, so no request calls it. */
   isClaimable(key: string): boolean;
   /** `now` if an applicable allow rule, including the `subject`'s, sets `jwt.notBefore: now` and none sets `none`. */

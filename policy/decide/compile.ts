@@ -419,6 +419,10 @@ class CompiledPolicy implements PolicySet {
     return withQuorum.flatMap(({ operations }) => operations).every((one) => PURPOSE_OF[one] !== 'sign');
   }
 
+  quorumsOnKey(key: string): ReturnType<PolicySet['quorumsOnKey']> {
+    return this.#allowRulesOf(key).flatMap(({ dynamic }) => dynamic?.quorum ?? []);
+  }
+
   #allowRulesOf(key: string) {
     const rules = [...this.#byKey.find(key.split('/'))].map((index) => this.#table.rule(index));
     return rules.filter(({ effect }) => effect === 'allow');

@@ -105,13 +105,13 @@ export const LIFECYCLE: Actions = {
     return oldest !== undefined && (await world.change(host, `keys min-decrypt-version ${oldest.name}`));
   }),
 
-  /** Another tool has created a key, which becomes the next version. */
+  /** Another tool has created a key, which becomes the next version of a key without a quorum. */
   import: action(0.5, async ({ world, host }) => {
     const label = world.uniqueName('made-elsewhere');
     placeSigningKey(world, label);
     const { code } = await world.command(
       host,
-      `keys import ${KEYS.code} --next --purpose sign --algorithm ES256 --token a --label ${label}`,
+      `keys import ${KEYS.shop} --next --purpose sign --algorithm ES256 --token a --label ${label}`,
     );
     return code === 0;
   }),

@@ -59,6 +59,58 @@ it('an approval to resume a suspended key cannot re-enable decryption after the 
 const KEY = { key: 'app/new', algorithms: ['ES256'] };
 const required = { reason: 'APPROVAL_REQUIRED', metadata: { approval: 'a-1' } };
 
+describe('an import into a key that a quorum protects', () => {
+  const RULES = `rules:
+  - { id: release, workloads: [spiffe://example.org/ci], keys: ["app/**"], operations: [sign], quorum: { approvals: 1, of: release, within: 1h } }
+`;
+  const OTHER_VOTERS = POLICY.replace('[anna] }', '[anna], release: [anna] }') + RULES;
+  const UNGUARDED = OTHER_VOTERS.replace('keys: ["app/**"]', 'keys: [other]');
+  const NEXT = { ckaId: '0a', next: true };
+  const WRAPPED = { wrapped: { blob: Buffer.from('a'), unwrappingKey: 'k', mechanism: 'aes-kwp' } };
+  const GOVERNANCE = 'governance: { approvals: 1, of: security, within: 1h }\n';
+  const refused = { reason: 'POLICY_DENIED', message: expect.stringContaining('1 approval of release') };
+  const importUnder = (policy: string, source: object) => {
+    fixture.policy = policyOf(policy);
+    return admin('ImportKey', { ...KEY, token: 'one', ...source });
+  };
+
+  it.each([
+    ['a next version', UNGUARDED, NEXT],
+    ['a wrapped first version', UNGUARDED, WRAPPED],
+    ['a next version, under `governance` alone', UNGUARDED + GOVERNANCE, NEXT],
+    ['a next version, under a lifecycle rule with other voters', OTHER_VOTERS, NEXT],
+  ])('is refused for %s', async (_, policy, source) => {
+    await expect(importUnder(policy, source)).rejects.toMatchObject(refused);
+    expect(people.asked).toEqual([]);
+  });
+
+  it.each([
+    ["the quorum's voters", OTHER_VOTERS.replace('of: security', 'of: release')],
+    ['any voters, under `governance`', OTHER_VOTERS + GOVERNANCE],
+  ])('asks for the votes of a lifecycle rule with %s', async (_, policy) => {
+    await expect(importUnder(policy, NEXT)).rejects.toMatchObject(required);
+  });
+
+  it("takes the token's own object as a first version", async () => {
+    const ckaId = '0a'.repeat(16);
+    fixture.token.place({ ckaId, label: 'old', spec: { type: 'ec', curve: 'P-256' }, purpose: 'sign' });
+    await importUnder(UNGUARDED, { ckaId });
+    expect(fixture.catalog.versions(KEY.key)).toHaveLength(1);
+  });
+
+  it('is refused if the quorum is added during the import', async () => {
+    const importKey = async (_options: unknown, recheck: () => void) => {
+      fixture.policy = policyOf(UNGUARDED);
+      recheck();
+    };
+    services = {
+      ...services,
+      administration: { importKey } as unknown as OperatorServices['administration'],
+    };
+    await expect(importUnder(UNGUARDED.replace(RULES, ''), NEXT)).rejects.toMatchObject(refused);
+  });
+});
+
 describe('key lifecycle approvals', () => {
   it('creates the key after approval and records the approval in the audit entry', async () => {
     await expect(admin('CreateKey', KEY)).rejects.toMatchObject(required);

@@ -22,6 +22,7 @@ import {
 import { createKeyParameters, importKeyParameters, versionWithKeyApproval } from './key-approval.ts';
 import { describeVersion, destructionTimes } from './key-description.ts';
 import type { LifecycleServices } from './key-lifecycle-service.ts';
+import { requireVotesOnImport } from './known-material.ts';
 
 export interface KeyServices extends LifecycleServices {
   readonly administration: KeyAdministration;
@@ -122,12 +123,20 @@ export function serveKeys({ serve, change, position }: OperatorMethods, services
         // Importing the next version needs the same approval as generating it.
         const isStep = next && services.policy().lifecycleQuorum('Admin.ImportKey', key) === undefined;
         const method = isStep ? 'Admin.PrepareKeyVersion' : 'Admin.ImportKey';
+        // Only somebody with direct access to the token can know the object that becomes a key's first version.
+        const mayBeKnown = next || 'blob' in source;
+        const requireVotes = () => mayBeKnown && requireVotesOnImport(services.policy(), method, key);
+        requireVotes();
         const version = await versionWithKeyApproval(
           services,
           permission,
           { method, key, wanted: importKeyParameters(request) },
           note,
-          ({ recheck }) => services.administration.importKey({ ...options, onFound: note }, recheck),
+          ({ recheck }) =>
+            services.administration.importKey({ ...options, onFound: note }, () => {
+              recheck();
+              requireVotes();
+            }),
         );
         return { version };
       },
