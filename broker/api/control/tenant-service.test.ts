@@ -2,7 +2,7 @@
 
 import { readFile, writeFile } from 'node:fs/promises';
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
-import { GovernanceFixture } from '../../../test/fakes/approvals/governance-fixture.ts';
+import { GovernanceFixture, hashOf } from '../../../test/fakes/approvals/governance-fixture.ts';
 import { ANNA, BEN, file, person, x } from '../../../test/fakes/approvals/quorum-policy.ts';
 import { MemoryCluster, once } from '../../../test/fakes/cluster/memory-cluster.ts';
 import {
@@ -59,6 +59,17 @@ describe('SetTenantPolicy', () => {
     await apply();
     const again = await files.open();
     expect([again.current.ruleCount, again.refusal]).toEqual([1, '']);
+  });
+
+  it('refuses a file that was made from another one than the active file', async () => {
+    await open({});
+    await apply();
+    const replace = (base: string) =>
+      asOwner('SetTenantPolicy', { content: file({}), reason: 'test', base: hashOf(base) });
+    await expect(replace('another file')).rejects.toMatchObject({ reason: 'CONFLICT' });
+    const { content } = (await asOwner('GetTenantPolicy', {})) as { content: Uint8Array };
+    await replace(Buffer.from(content).toString());
+    expect(held.current.ruleCount).toBe(0);
   });
 
   it('reports a repeated file as unchanged', async () => {

@@ -99,7 +99,7 @@ export function serveTenants({ serve, change, position }: OperatorMethods, servi
   async function apply(
     file: TenantFile,
     permission: Permission,
-    why: string,
+    { why, base }: { readonly why: string; readonly base: string },
   ): Promise<{ readonly policyHash: string; readonly gains: PolicyGains; readonly unchanged: boolean }> {
     const by = operatorOf(permission);
     const recent = (changes.get(file.tenant) ?? []).filter((at) => performance.now() - at < HOUR_MS);
@@ -111,14 +111,14 @@ export function serveTenants({ serve, change, position }: OperatorMethods, servi
       );
     }
     let before = '';
-    let replaced: Uint8Array | undefined;
+    let replaced = base;
     const edit = (bytes: Uint8Array): Uint8Array => {
       // Authorise again: another policy change may have removed the caller as owner in the meantime.
       permission.recheck();
-      const current = fileOf(bytes, file.tenant) ?? new Uint8Array();
-      replaced ??= current;
-      // A retry must not undo a concurrent change of the same file.
-      if (Buffer.compare(current, replaced) !== 0) {
+      const current = `sha256:${hash('sha256', fileOf(bytes, file.tenant) ?? '')}`;
+      replaced ||= current;
+      // Neither the request nor a retry may undo a concurrent change of the same file.
+      if (current !== replaced) {
         throw new EditConflict('CONFLICT', CHANGED_MEANWHILE, { because: 'changed-concurrently' });
       }
       before = policy().hash;
@@ -181,7 +181,7 @@ export function serveTenants({ serve, change, position }: OperatorMethods, servi
       { tenant, file: `sha256:${hash('sha256', content)}`, why: truncateForAudit(reason) },
       async () => ({
         warnings: await check(file, name),
-        ...(await apply(file, permission, truncateForAudit(reason))),
+        ...(await apply(file, permission, { why: truncateForAudit(reason), base: request.base })),
       }),
     );
     return { tenant, ...value, log: position(leafIndex) };

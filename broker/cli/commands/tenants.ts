@@ -13,6 +13,7 @@ import { lastmileLine, withOptions } from '../../common/command-hint.ts';
 import { CliError, EXIT } from '../../common/errors/cli-error.ts';
 import type { Confirmation__Output } from '../../proto/gen/lastmile/v1/Confirmation.ts';
 import type { SetTenantPolicyResponse__Output } from '../../proto/gen/lastmile/v1/SetTenantPolicyResponse.ts';
+import { policyHash } from '../../server/policy/history.ts';
 import { readBase, recordBase, requireCurrent } from '../broker-files/file-base.ts';
 import { readFileBytes, writeOutput } from '../input/files.ts';
 import { warnOfFindings } from '../input/policy-file.ts';
@@ -153,8 +154,8 @@ async function applyFile(
 ): Promise<SetTenantPolicyResponse__Output> {
   const { context, flags, prepared: content } = input;
   const { file } = input.args;
-  await refuseOutdatedFile(client, input);
-  const submit = () => submitPolicy(client, input, { reason: flags.reason });
+  const bound = await checkedBase(client, input);
+  const submit = () => submitPolicy(client, input, { reason: flags.reason, ...bound });
   const answer = await submit().catch(async (error: unknown) => {
     const approval = openApproval(error);
     if (approval === undefined || !flags.waitForApproval) throw error;
@@ -165,21 +166,22 @@ async function applyFile(
   return answer;
 }
 
-/** A role that may not read the tenant's file cannot have made its own from that. */
-async function refuseOutdatedFile(
+/** A role that may not read the tenant's file cannot have made its own from that. @throws CliError if it is outdated */
+async function checkedBase(
   client: ControlClient,
   { context, args: { file }, flags, prepared: content }: FileInput & { readonly prepared: Buffer },
-): Promise<void> {
+): Promise<{ base?: string }> {
   const base = await readBase(context, file);
-  if (base === undefined) return;
+  if (base === undefined) return {};
   const active = await client
     .admin('GetTenantPolicy', { tenant: flags.tenant ?? '' })
     .catch((error: unknown) => {
       if (!isDenial(error)) throw error;
     });
-  if (active === undefined) return;
+  if (active === undefined) return {};
   const show = withOptions(lastmileLine`tenants show --out FILE`, { tenant: flags.tenant });
   requireCurrent(context, file, { base, active: active.content, content }, show);
+  return { base: policyHash(active.content) };
 }
 
 async function readTenantFile({ context, args: { file } }: FileInput): Promise<Buffer> {
@@ -195,7 +197,7 @@ async function readTenantFile({ context, args: { file } }: FileInput): Promise<B
 async function submitPolicy(
   client: ControlClient,
   { context, args: { file }, flags, prepared: content }: FileInput & { readonly prepared: Buffer },
-  how: { readonly dryRun: true } | { readonly reason: string },
+  how: { readonly dryRun: true } | { readonly reason: string; readonly base?: string },
 ): Promise<SetTenantPolicyResponse__Output> {
   const confirmations: Confirmation__Output[] = [];
   client.onConfirmation = (one) => confirmations.push(one);

@@ -1,5 +1,5 @@
 import { readFileSync, rmSync, writeFileSync } from 'node:fs';
-import { afterAll, beforeEach, expect, it } from 'vitest';
+import { afterAll, beforeEach, describe, expect, it } from 'vitest';
 import { CommandLine } from '../../../../test/fakes/commands/command-line.ts';
 import { SMALLEST_CONFIG } from '../../../../test/fakes/instance/smallest-config.ts';
 import { refusal } from '../../../../test/fakes/network/fake-broker.ts';
@@ -103,4 +103,64 @@ it("`tenants apply` refuses a file that would undo a later change of the tenant'
   expect((await run('tenants apply next.yaml --reason r')).err).toContain('next.yaml is outdated');
   writeFileSync(cli.path('next.yaml'), 'groups: { a: [ann], b: [ann] }\n');
   expect(await run('tenants apply next.yaml --reason r')).toMatchObject({ code: 0 });
+  expect(cli.seen).toMatchObject({ base: policyHash(Buffer.from('groups: { a: [ann] }\n')) });
+});
+
+it.each([
+  ['approved', 0, 2],
+  ['rejected', 1, 1],
+])('`tenants apply --wait-for-approval` ends once the request is %s', async (state, code, calls) => {
+  let sent = 0;
+  cli.broker.answers.set('SetTenantPolicy', () => {
+    if (++sent > 1) return {};
+    throw refusal('APPROVAL_REQUIRED', 'no', 'refused', { approval: 'a-1' });
+  });
+  cli.answers('Get', { approval: { state } });
+  expect(await run('tenants apply next.yaml --reason r --wait-for-approval 5s')).toMatchObject({ code });
+  expect(sent).toBe(calls);
+});
+
+describe('a file without a recorded base', () => {
+  const OTHER = 'spiffe://example.org/human/other';
+  const CALLER = 'spiffe://example.org/human/operator';
+  const rule = (name: string) => `  - { id: ${name}, workloads: [spiffe://example.org/${name}] }\n`;
+  const policy = (...names: string[]) => Buffer.from(`version: 1\nrules:\n${names.map(rule).join('')}`);
+  const VERSIONS = [policy('a', 'gone'), policy('a'), policy('a', 'b')];
+
+  function applyAfterChanges(by: string, content: Buffer, { flags = '', isProposed = false } = {}) {
+    const [first, second, active] = VERSIONS.map(policyHash);
+    serve({});
+    cli.broker.answers.set('GetPolicy', (request) => {
+      const hash = request.policyHash || active;
+      const stored = VERSIONS.find((text) => policyHash(text) === hash);
+      if (stored) return { policyHash: hash, content: stored, files: { stateDirectory: cli.path('.') } };
+      if (isProposed) return { base: active };
+      throw refusal('REQUEST_INVALID', 'no');
+    });
+    cli.answers('ListPolicies', { activations: [second, first, ''].map((before) => ({ before, by })) });
+    writeFileSync(cli.path('next.yaml'), content);
+    return apply(flags);
+  }
+
+  it('is refused if it predates a removal by somebody else', async () => {
+    const { code, err } = await applyAfterChanges(OTHER, policy('a', 'gone', 'c'));
+    expect([code, proposed]).toEqual([1, undefined]);
+    expect(err).toContain(`bring back spiffe://example.org/gone, which ${OTHER} removed`);
+  });
+
+  it.each([
+    ['reverts a change that removed nobody', OTHER, policy('a', 'c'), {}],
+    ['has the later changes', OTHER, policy('a', 'b', 'gone'), {}],
+    ["reverts the caller's own changes", CALLER, policy('a', 'gone', 'c'), {}],
+    ['was proposed since', OTHER, policy('a', 'gone', 'c'), { isProposed: true }],
+    ['overrides', OTHER, policy('a', 'gone', 'c'), { flags: '--override' }],
+  ])('is applied if it %s', async (_, by, content, how) => {
+    expect(await applyAfterChanges(by, content, how)).toMatchObject({ code: 0 });
+  });
+
+  it('is not one that `policy show --hash` wrote', async () => {
+    await applyAfterChanges(OTHER, policy('a', 'gone'));
+    await run(`policy show --hash ${policyHash(policy('a', 'gone'))} --out next.yaml`);
+    expect(await apply()).toMatchObject({ code: 0 });
+  });
 });

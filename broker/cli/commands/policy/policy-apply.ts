@@ -7,7 +7,7 @@ import { lastmile, lastmileLine } from '../../../common/command-hint.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import { withOverrideProof } from '../../../common/state-files/override-proof.ts';
 import type { GetPolicyResponse__Output } from '../../../proto/gen/lastmile/v1/GetPolicyResponse.ts';
-import { findStoredPolicy, platformDocument } from '../../broker-files/deployment.ts';
+import { platformDocument } from '../../broker-files/deployment.ts';
 import { readBase, recordBase, requireCurrent } from '../../broker-files/file-base.ts';
 import { readFileBytes } from '../../input/files.ts';
 import { WAIT_OPTION } from '../../input/request-options.ts';
@@ -30,6 +30,7 @@ import {
   proposalText,
   proposeToActivate,
 } from './proposal.ts';
+import { outdatedReason } from './unrecorded-base.ts';
 
 const APPLY_OPTIONS = {
   ...REASON,
@@ -79,7 +80,7 @@ async function applyPolicy(client: ControlClient, input: ApplyInput, content: Bu
   if (content.equals(active.content)) return await keepActive(client, input, active);
   const base = await readBase(context, file);
   requireCurrent(context, file, { base, active: active.content, content }, SHOW);
-  if (base === undefined) await refuseOutdatedProposal(client, file, content, active.policyHash);
+  if (base === undefined && !flags.override) await refuseOutdated(client, file, content, active);
   const isGoverned = platformDocument(active.content).governance !== undefined;
   const stateDirectory = flags.override ? overridableState(active, isGoverned) : undefined;
 
@@ -113,16 +114,15 @@ async function applyPolicy(client: ControlClient, input: ApplyInput, content: Bu
   return { ...activation, json };
 }
 
-/** A repeat from a fresh checkout has no recorded base, but the broker knows that of the first run. */
-async function refuseOutdatedProposal(
+async function refuseOutdated(
   client: ControlClient,
   file: string,
   content: Buffer,
-  activeHash: string,
+  active: GetPolicyResponse__Output,
 ): Promise<void> {
-  const base = (await findStoredPolicy(client, content))?.base;
-  if (!base || base === activeHash) return;
-  throw new CliError(EXIT.failed, `${file} is outdated: the policy has changed since the file was proposed`, {
+  const reason = await outdatedReason(client, content, active);
+  if (reason === undefined) return;
+  throw new CliError(EXIT.failed, `${file} is outdated: ${reason}`, {
     advice: [
       `run \`${SHOW}\`, and make your edits there`,
       `to undo the change on purpose, first run ${lastmile`policy propose ${file} --reason '…'`}`,

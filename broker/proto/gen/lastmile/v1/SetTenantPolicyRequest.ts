@@ -7,6 +7,7 @@ export interface SetTenantPolicyRequest {
   'file'?: (string);
   'reason'?: (string);
   'dryRun'?: (boolean);
+  'base'?: (string);
 }
 
 export interface SetTenantPolicyRequest__Output {
@@ -15,4 +16,5 @@ export interface SetTenantPolicyRequest__Output {
   'file': (string);
   'reason': (string);
   'dryRun': (boolean);
+  'base': (string);
 }

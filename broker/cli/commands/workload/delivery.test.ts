@@ -1,0 +1,34 @@
+import { mkdtemp, readFile, rm, writeFile } from 'node:fs/promises';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { expect, it, onTestFinished } from 'vitest';
+import { MAX_PROPOSAL_BYTES } from '../policy/proposal.ts';
+import { deliver } from './delivery.ts';
+import type { Instance } from './instance.ts';
+
+const ACTIVE = Buffer.from('version: 1\n');
+const LARGE = Buffer.concat([ACTIVE, Buffer.alloc(MAX_PROPOSAL_BYTES, '\n')]);
+
+async function onHost() {
+  const directory = await mkdtemp(join(tmpdir(), 'delivery-'));
+  onTestFinished(() => rm(directory, { recursive: true }));
+  const file = join(directory, 'policy.yaml');
+  await writeFile(file, ACTIVE);
+  const client = { admin: async () => ({}) };
+  const parts = { client, context: {}, config: { policy: file }, policy: ACTIVE, activePolicy: ACTIVE };
+  return { file, instance: { ...parts, steps: new Set() } as unknown as Instance };
+}
+
+it('writes a policy that is too large to send into the file', async () => {
+  const { file, instance } = await onHost();
+  await deliver(instance, { content: LARGE, weakened: () => [] }, 'r');
+  expect((await readFile(file)).equals(LARGE)).toBe(true);
+  expect([...instance.steps]).toEqual(['lastmile policy reload']);
+});
+
+it('does not skip the votes of a quorum that way', async () => {
+  const { file, instance } = await onHost();
+  const edited = { content: LARGE, weakened: () => ['release'] };
+  await expect(deliver(instance, edited, 'r')).rejects.toThrow('needs the votes of release');
+  expect((await readFile(file)).equals(ACTIVE)).toBe(true);
+});
