@@ -53,7 +53,7 @@ export const FEATURES: Readonly<Record<string, Feature>> = {
   },
   approvals: {
     sources: ['broker/approvals/', 'broker/api/approver-pages/', ...commands('approvals/')],
-    topics: words('approvals approvers governance journeys/release gate high-value'),
+    topics: words('approvals approvers governance one-operator journeys/release gate high-value'),
   },
   identity: {
     sources: [

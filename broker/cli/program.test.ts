@@ -193,6 +193,7 @@ describe('help', async () => {
       'policy trust',
       'policy history',
       'policy show',
+      'policy apply',
       'policy propose',
       'policy activate',
       'policy stage',

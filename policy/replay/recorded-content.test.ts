@@ -155,7 +155,7 @@ describe('replaying an entry that lacks claims', () => {
     ),
   ];
 
-  it('gives the verdict of the whole JWT, or none', () => {
+  it('gives the verdict of the whole JWT, or none', async () => {
     const odd = fc.constantFrom('pay', '~o', '~a', '', 3n, null, [], {}, ['phone'], { '*': '~o' });
     const values = Object.entries({ ...CLAIMS, admin: true, '*': 'x' }).map(([name, value]) => [
       name,
@@ -163,7 +163,7 @@ describe('replaying an entry that lacks claims', () => {
     ]);
     const claims = fc.record(Object.fromEntries(values), { requiredKeys: [] }) as fc.Arbitrary<Facts>;
     let judged = 0;
-    fc.assert(
+    await fc.assert(
       fc.property(claims, fc.constantFrom(...policies), (facts, before) => {
         const entry = entryOf(before, facts);
         for (const after of policies) {

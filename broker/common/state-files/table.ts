@@ -388,7 +388,7 @@ export const STATE_FILES = {
     ...TEMPORARY,
     name: 'override-<hex>',
     kind: 'file',
-    holds: "Proves access to the broker's host, while `policy apply --override` runs.",
+    holds: "Proves access to the broker's host, while `policy apply` overrides a quorum.",
   },
   backupSnapshot: {
     ...TEMPORARY,

@@ -107,10 +107,9 @@ it('draws a nonce and a serial for each request, and keeps them for a retry', as
 });
 
 it('shows approvers the principals, lifetime and extensions, unchanged when the request is retried later', () => {
-  const shown = (now: number) =>
-    factsForApprovers('ssh', request({ extensions: ['permit-pty'] }, now).facts).content;
+  const shown = (now: number) => factsForApprovers('ssh', request({ extensions: ['permit-pty'] }, now).facts);
   expect(shown(NOW + 90_000)).toEqual(shown(NOW));
-  expect(JSON.parse((shown(NOW) as { text: string }).text)).toMatchObject({
+  expect(JSON.parse(String(shown(NOW).attachment))).toMatchObject({
     principals: ['deploy'],
     lifetime: 3600,
     extensions: { 'permit-pty': '' },

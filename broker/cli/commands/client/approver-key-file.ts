@@ -1,10 +1,10 @@
 /** Reads the public key with which `client add` enrols an approver. No error quotes the file, which may be a secret. */
 
 import { createPublicKey } from 'node:crypto';
-import { parse } from 'yaml';
 import { z } from 'zod';
 import { ApproverKeyError, readApproverKey } from '../../../../policy/load/approver-key.ts';
 import type { ApproverKey } from '../../../../policy/quorum.ts';
+import { parseYamlSource } from '../../../../policy/source/source.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import { readPemArgument } from '../../input/files.ts';
 import type { CliContext } from '../../shared/context.ts';
@@ -52,9 +52,10 @@ export async function readGivenKey(context: CliContext, flags: ClientFlags): Pro
 function keyIn(file: string, text: string, { sshKey, jwsKey }: ClientFlags): GivenKey {
   if (sshKey !== undefined) return { key: { method: 'sshsig', publicKey: text } };
   if (jwsKey !== undefined) return { key: { method: 'jws', publicKey: jwkIn(file, text) } };
+  const entry = parseYamlSource(text);
   const [{ spiffeId, keys }] = parsed(
     `${file} is not the entry that the page /enrol printed`,
-    () => enrolment.parse(parse(text, { logLevel: 'error' })).approvers,
+    () => enrolment.parse(entry.ok && entry.source.value).approvers,
   );
   return { key: keys[0], statedId: spiffeId?.startsWith('spiffe:') ? spiffeId : undefined };
 }
