@@ -47,7 +47,7 @@ export function changedPaths(earlier: Settings, later: Settings): string[] {
 }
 
 /** True if the file lacks some of the change from `earlier` to `active`. It may give a part of the change a third value. */
-export function undoesChange({ earlier, active, file }: Versions): boolean {
+function undoesChange({ earlier, active, file }: Versions): boolean {
   const changed = changedPaths(earlier, active);
   if (changed.length === 0) return false;
   if (changed.some((path) => file.get(path) === earlier.get(path))) return true;

@@ -27,6 +27,7 @@ import type { FlagsOf } from '../shared/options.ts';
 import { fields, json, printable, printableFile, table, write } from '../shared/output.ts';
 import { gainsFieldIfAny } from '../shared/policy-gains.ts';
 import { openApproval, waitForVotes } from '../shared/votes.ts';
+import { CHANGE_TIMEOUT_SECONDS } from './policy/proposal.ts';
 
 const TENANT = {
   '--tenant <id>': 'tenant ID; operators need it, and owners default to their own tenant',
@@ -130,6 +131,7 @@ function addApply(tenants: Command, context: CliContext): void {
     options: { ...REASON, ...TENANT, ...WAIT_OPTION },
     examples: ['lastmile tenants apply payments.yaml --reason "CHG-7: the new API signs"'],
     connection: CONTROL,
+    timeoutSeconds: CHANGE_TIMEOUT_SECONDS,
     prepare: readTenantFile,
     run: applyFile,
     async text(answer) {

@@ -19,6 +19,7 @@ import type { FlagsOf } from '../../shared/options.ts';
 import { fields } from '../../shared/output.ts';
 import { gainsFieldIfAny } from '../../shared/policy-gains.ts';
 import { ROLLOUT_OPTIONS, requireCompleted, rolloutOf, stageText, waitForRollout } from './policy-stages.ts';
+import { CHANGE_TIMEOUT_SECONDS } from './proposal.ts';
 
 type ActivationInput = Input<unknown, FlagsOf<typeof ROLLOUT_OPTIONS> & ConnectionFlags>;
 
@@ -44,6 +45,7 @@ export function addActivate(policy: Command, context: CliContext): void {
       'lastmile policy activate --hash sha256:HEX --reason "INC-12: the new rules refuse settlements"',
     ],
     connection: CONTROL,
+    timeoutSeconds: CHANGE_TIMEOUT_SECONDS,
     prepare: ({ flags }) => ({ policyHash: flags.hash, reason: flags.reason, ...rolloutOf(flags) }),
     run: (client, input): Promise<Answer> => activate(client, input.prepared, input),
     ...ANSWER,

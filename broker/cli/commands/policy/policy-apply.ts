@@ -24,6 +24,7 @@ import { overlayPolicy } from './overlay-policy.ts';
 import { activate } from './policy-activate.ts';
 import { isInProgress, ROLLOUT_OPTIONS, rolloutOf } from './policy-stages.ts';
 import {
+  CHANGE_TIMEOUT_SECONDS,
   changeText,
   defaultRollout,
   MAX_PROPOSAL_BYTES,
@@ -56,6 +57,7 @@ export function addApply(policy: Command, context: CliContext): void {
     options: APPLY_OPTIONS,
     examples: ['lastmile policy apply next.yaml --reason "CHG-7: settlements need two people"'],
     connection: CONTROL,
+    timeoutSeconds: CHANGE_TIMEOUT_SECONDS,
     prepare({ args, flags }) {
       rolloutOf(flags);
       return readProposedFile(context, args.file);
@@ -188,6 +190,7 @@ export function addPropose(policy: Command, context: CliContext): void {
     },
     examples: ['lastmile policy propose policy.yaml --reason "CHG-7: settlements need two people"'],
     connection: CONTROL,
+    timeoutSeconds: CHANGE_TIMEOUT_SECONDS,
     prepare: ({ args: { file } }) => (file === undefined ? undefined : readProposedFile(context, file)),
     async run(client, input) {
       const { reason, atOnce } = input.flags;

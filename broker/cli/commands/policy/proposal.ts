@@ -2,6 +2,7 @@
 
 import type { ControlClient } from '../../../client/control-client.ts';
 import { lastmileLine } from '../../../common/command-hint.ts';
+import type { ProposePolicyRequest } from '../../../proto/gen/lastmile/v1/ProposePolicyRequest.ts';
 import type { ProposePolicyResponse__Output } from '../../../proto/gen/lastmile/v1/ProposePolicyResponse.ts';
 import type { QueryResponse__Output } from '../../../proto/gen/lastmile/v1/QueryResponse.ts';
 import { fields, printable } from '../../shared/output.ts';
@@ -9,6 +10,9 @@ import { HOLD_SECONDS, MIN_REQUESTS, rolloutOf } from './policy-stages.ts';
 
 /** Stays below the RPC message size limit. To propose a larger policy, use the broker's own policy file. */
 export const MAX_PROPOSAL_BYTES: number = 2 * 1024 * 1024;
+
+/** The broker compares a large policy for many seconds, and gives up after a minute. */
+export const CHANGE_TIMEOUT_SECONDS = 90;
 
 /** `minRequests` is set if the proposal is for a staged rollout that needs no traffic, and `atOnce` if it is for none. */
 export type Proposal = ProposePolicyResponse__Output & { readonly minRequests?: 0; readonly atOnce?: true };
@@ -30,28 +34,32 @@ export async function proposeInCluster(
   request: ProposalRequest,
   isGoverned: boolean,
 ): Promise<Proposal> {
-  if (isGoverned && !isQuiet(await recentUses(client))) return client.admin('ProposePolicy', request);
-  return { ...(await client.admin('ProposePolicy', { ...request, atOnce: true })), minRequests: 0 };
+  if (isGoverned && !isQuiet(await recentUses(client))) return propose(client, request);
+  return { ...(await propose(client, { ...request, atOnce: true })), minRequests: 0 };
 }
 
-/**
- * Returns undefined if the same policy has just become active, as through the file watcher. A cluster's confirmation of
- * the proposal would read as if the policy were active, so it is not reported.
- */
-export async function proposeToActivate(
-  client: ControlClient,
-  request: ProposalRequest & { readonly atOnce: boolean; readonly forOverride?: boolean },
-): Promise<Proposal | undefined> {
+/** A cluster's confirmation of the proposal would read as if the policy were active, so it is not reported. */
+async function propose(client: ControlClient, request: ProposePolicyRequest): Promise<Proposal> {
   const { onConfirmation } = client;
   client.onConfirmation = undefined;
   try {
     return await client.admin('ProposePolicy', request);
+  } finally {
+    client.onConfirmation = onConfirmation;
+  }
+}
+
+/** Returns undefined if the same policy has just become active, as through the file watcher. */
+export async function proposeToActivate(
+  client: ControlClient,
+  request: ProposalRequest & { readonly atOnce: boolean; readonly forOverride?: boolean },
+): Promise<Proposal | undefined> {
+  try {
+    return await propose(client, request);
   } catch (error) {
     const active = await client.admin('GetPolicy', {}).catch(() => undefined);
     if (active?.content.equals(request.content)) return undefined;
     throw error;
-  } finally {
-    client.onConfirmation = onConfirmation;
   }
 }
 

@@ -1,5 +1,6 @@
 /** Takes a policy that a command has edited to the broker: through the API, or through the file where the API cannot. */
 
+import { LastmileError } from '../../../client/transport/errors.ts';
 import { lastmile, lastmileLine } from '../../../common/command-hint.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import { policyHash, readPolicyFile } from '../../../server/policy/history.ts';
@@ -7,6 +8,7 @@ import { isStoredPolicy } from '../../broker-files/deployment.ts';
 import { applyCommand } from '../../broker-files/overlay.ts';
 import { updatePolicyFile } from '../../broker-files/policy-copy.ts';
 import { asAuthor, replaceUnchanged } from '../../broker-files/policy-edit.ts';
+import { refusedEditText } from '../../input/policy-file.ts';
 import {
   MAX_PROPOSAL_BYTES,
   type Proposal,
@@ -38,8 +40,11 @@ export async function deliver(
   if (await needsFile(instance, content)) return await writeDraft(instance, edited);
   if (content.equals(activePolicy)) return undefined;
   const request = { content, reason, base: policyHash(activePolicy) };
-  if (isCluster && !atOnce) return proposeInCluster(client, request, platform.governance !== undefined);
-  const proposal = await proposeToActivate(client, { ...request, atOnce: isCluster });
+  const explain = (error: unknown) => explainRefusal(instance, content, error);
+  if (isCluster && !atOnce) {
+    return proposeInCluster(client, request, platform.governance !== undefined).catch(explain);
+  }
+  const proposal = await proposeToActivate(client, { ...request, atOnce: isCluster }).catch(explain);
   if (proposal === undefined) return undefined;
   if (!proposal.approved) {
     if (!mustPropose) instance.awaited.add(proposal.approval);
@@ -50,6 +55,22 @@ export async function deliver(
   if (warning) context.warn?.(warning);
   await updatePolicyFile(instance, instance, content);
   return undefined;
+}
+
+/** The broker's errors cite lines of the draft as if they were those of its policy file. */
+async function explainRefusal({ client }: Instance, content: Buffer, cause: unknown): Promise<never> {
+  if (!(cause instanceof LastmileError) || cause.reason !== 'REQUEST_INVALID') throw cause;
+  const checked = await client.admin('CheckPolicy', { content }).catch(() => undefined);
+  if (!checked?.issues.length) throw cause;
+  const issues = checked.issues.map((issue) => ({
+    ...issue,
+    expected: issue.expected || undefined,
+    nearest: issue.nearest || undefined,
+  }));
+  throw new CliError(EXIT.failed, refusedEditText('the policy', issues), {
+    advice: `to make the change by hand, edit the output of ${lastmile`policy show --out next.yaml`}, and run ${lastmile`policy apply next.yaml --reason '…'`}`,
+    cause,
+  });
 }
 
 /** True for a policy that is too large to send, or that must reach a single broker together with its overlay's settings. */
