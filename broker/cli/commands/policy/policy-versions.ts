@@ -90,15 +90,15 @@ function addShow(policy: Command, context: CliContext): void {
     examples: ['lastmile policy show --out policy.active.yaml'],
     connection: CONTROL,
     async run(client, { flags }) {
+      const needsActive = flags.hash !== undefined && (flags.json === true || flags.out !== undefined);
+      const other = needsActive ? await readStoredPolicy(client, '') : undefined;
       const stored = await readStoredPolicy(client, flags.hash ?? '');
       if (stored === undefined) {
         throw new CliError(EXIT.failed, 'this broker does not store a policy with this hash', {
           advice: `${lastmile`policy history`} lists the hashes; in a cluster, another member may have the text`,
         });
       }
-      const needsActive = flags.json === true || flags.out !== undefined;
-      const active = needsActive && !stored.inForce ? await readStoredPolicy(client, '') : stored;
-      return { ...stored, active, client };
+      return { ...stored, active: flags.hash === undefined ? stored : other, client };
     },
     data: ({ content }, { flags }) => (flags.out === undefined ? printableFile(textOf(content)) : content),
     json: ({ policyHash, active, content }) => ({
