@@ -137,10 +137,21 @@ it('ties the second rule to a network along with the first', async () => {
   expect(written()).toMatchObject([{ networks: ['10.0.8.0/24'] }, { networks: ['10.0.8.0/24'] }]);
 });
 
-it('adds the terms to a plain rule, and moves verify out of it', async () => {
-  activate({ ...PLAIN, operations: ['verify', 'sign'], limits: TERMS.limits });
-  expect(await add(`--allow sign ${OPTIONS}`)).toMatchObject({ code: 0 });
-  expect(written()).toEqual([STRICT, VERIFY]);
+it.each([{}, { windows: TERMS.windows }])(
+  'adds a quorum to a rule with %j, and moves verify out of it with those terms',
+  async (terms) => {
+    activate({ ...PLAIN, operations: ['verify', 'sign'], ...terms });
+    const { code, err } = await add(`--allow sign ${OPTIONS}`);
+    expect(code, err).toBe(0);
+    expect(written()).toEqual([STRICT, { ...VERIFY, ...terms }]);
+  },
+);
+
+it('does not free verify of a limit by adding a quorum', async () => {
+  const limited = { ...PLAIN, operations: ['verify', 'sign'], limits: TERMS.limits };
+  activate(limited);
+  expect((await add(`--allow sign ${OPTIONS}`)).err).toContain('move the limit to the top-level `limits`');
+  expect(written()).toEqual([limited]);
 });
 
 it.each([

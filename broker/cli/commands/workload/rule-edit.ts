@@ -70,7 +70,7 @@ export function planRules(request: Request): RuleEdit {
   };
   const besideQuorum = [
     ...separate.map((one) => tightened(request, one)),
-    ...apart.map((operation) => newSeparateRule(request, rule, operation)),
+    ...apart.map((operation) => newSeparateRule(request, rule, operation, old)),
   ];
   const changed = [rule, ...besideQuorum].filter(
     (one) => !rules.some((other) => isDeepStrictEqual(one, other)),
@@ -104,14 +104,17 @@ function separateRule(
   return structuredClone(instance.rules.find((one) => one.id === id && isAllowRuleFor(one, pattern)));
 }
 
-/** `verify` gets no windows or limits: anyone with the public key can do the same. */
+/** `verify` keeps the windows and limits that it had, but gets no new ones: anyone with the public key can do the same. */
 function newSeparateRule(
   { name, flags, pattern }: Request,
-  { workloads, networks, evidence, proof, when, windows, limits }: WrittenRule,
+  rule: WrittenRule,
   operation: string,
+  old: WrittenRule | undefined,
 ): WrittenRule {
-  const isFree = operation === 'verify';
-  const terms = Object.entries({ networks, evidence, proof, when, ...(!isFree && { windows, limits }) });
+  const { workloads, networks, evidence, proof, when } = rule;
+  const former = old?.operations.includes(operation) ? old : undefined;
+  const { windows, limits } = (operation === 'verify' ? former : rule) ?? {};
+  const terms = Object.entries({ networks, evidence, proof, when, windows, limits });
   return {
     id: ruleId(name, `${flags.key}/${operation}`),
     workloads,
