@@ -208,3 +208,11 @@ it("finds every difference of a large policy and its tenant's file, and parses o
   );
   expect(applied(first, changes)).toEqual(factTexts(last));
 });
+
+it('ranks an override of the votes as lost control, whatever it changed', async () => {
+  const weakening = { weakened: ['release'] };
+  const change = await changeOf({}, role(['y']), { ...weakening, override: true });
+  expect(change?.danger).toBe('lost-control');
+  expect(change?.sentences[0]).toBe('an override skipped the votes for release');
+  expect((await changeOf({}, role(['y']), weakening))?.danger).not.toBe('lost-control');
+});

@@ -3,7 +3,7 @@
 import { isCaveat } from '../../../../policy/diff/logged-lines.ts';
 import type { FactDifference } from '../../../../policy/review/access-facts.ts';
 import { sentenceOf } from '../../../../policy/review/fact-sentences.ts';
-import { authorshipOf } from '../../../audit/entry/policy-author.ts';
+import { authorshipOf, overriddenRules } from '../../../audit/entry/policy-author.ts';
 import { type Change, describeChange, listOf } from '../log-records.ts';
 import {
   byDanger,
@@ -71,14 +71,21 @@ export async function describeChangeOfAccess(
   const comparison = await compareModels(step, policies);
   const differences = comparison && (await marked(comparison, { change, step, lines, approvedBy }, policies));
   const { risks, sentences } = (isFiles ? describeFiles : describePolicy)(step, lines, differences);
-  const all = [...new Set(sentences)];
+  const overrides = overrideRisks(change);
+  const all = [...new Set([...textsOf(overrides), ...sentences])];
   return {
     sentences: all.length > 0 ? all : [noDifference(change)],
     differences: differences ?? null,
     lines,
-    risks: isBeginning(step) ? [] : risks.sort(byDanger),
+    risks: isBeginning(step) ? [] : [...overrides, ...risks].sort(byDanger),
     isComplete: !lines.some(isCaveat),
   };
+}
+
+function overrideRisks({ detail }: Change): Risk[] {
+  const rules = overriddenRules(detail);
+  if (rules.length === 0) return [];
+  return [{ danger: 'lost-control', text: `an override skipped the votes for ${rules.join(', ')}` }];
 }
 
 /** The first policy and the first administrators of a deployment replace nothing, so they raise no concern. */
