@@ -40,6 +40,11 @@ export function parseCutOff(freeze: { readonly kind: string; readonly subject: s
   return { workload, time, admitted: keys.split('+').slice(1) };
 }
 
+/** True for the cut-off of `workload remove`, which stays for ever and needs nobody's attention. */
+export function isWorkloadRemoval(freeze: { readonly kind: string; readonly subject: string }): boolean {
+  return parseCutOff(freeze)?.isRemoval === true;
+}
+
 export function cutOffsIn(
   freezes: readonly { readonly kind: string; readonly subject: string }[],
   workload: string,

@@ -2,7 +2,7 @@
 
 import type { Command } from 'commander';
 import type { FreezeRecord__Output } from '../../proto/gen/lastmile/v1/FreezeRecord.ts';
-import { parseCutOff } from '../../state/cut-offs.ts';
+import { isWorkloadRemoval, parseCutOff } from '../../state/cut-offs.ts';
 import { CONTROL } from '../runner/connections.ts';
 import { commandsOf } from '../runner/runner.ts';
 import type { CliContext } from '../shared/context.ts';
@@ -17,11 +17,13 @@ export function addFreezes(program: Command, context: CliContext): void {
     async run(client) {
       return (await client.admin('ListFreezes', {})).freezes;
     },
-    text: freezeTable,
+    text: (freezes) => freezeTable(freezes) + removalTable(freezes),
   });
 }
 
-export function freezeTable(freezes: readonly FreezeRecord__Output[]): string {
+/** Leaves out the removals of workloads, which would crowd out the freezes. */
+export function freezeTable(all: readonly FreezeRecord__Output[]): string {
+  const freezes = all.filter((one) => !isWorkloadRemoval(one));
   if (freezes.length === 0) return 'nothing is frozen\n';
   const keys = freezes.flatMap(({ subject, credentialKeys = [] }) =>
     credentialKeys.map((key) => `${printable(`credential ${subject} covers the public key ${key}`)}\n`),
@@ -33,4 +35,12 @@ export function freezeTable(freezes: readonly FreezeRecord__Output[]): string {
       freezes.map((f) => [f.kind, f.subject, f.since, f.by, f.reason]),
     ) + [...keys, ...cutOffs].join('')
   );
+}
+
+function removalTable(freezes: readonly FreezeRecord__Output[]): string {
+  const rows = freezes.flatMap((one) => {
+    const cutOff = parseCutOff(one);
+    return cutOff?.isRemoval ? [[cutOff.workload, cutOff.time, one.by]] : [];
+  });
+  return rows.length === 0 ? '' : `\n${table(['REMOVED WORKLOAD', 'CERTIFICATES ENDED', 'BY'], rows)}`;
 }

@@ -10,6 +10,7 @@ import { textsOf, verdictOf } from '../../../audit/history/verdict.ts';
 import { logsOf } from '../../../audit/query/multi-log.ts';
 import { suggest } from '../../../common/advice.ts';
 import { lastmileLine } from '../../../common/command-hint.ts';
+import { isWorkloadRemoval } from '../../../state/cut-offs.ts';
 import { askForPage } from '../../document/activity.ts';
 import { code, joined, paragraph } from '../../document/builders.ts';
 import type { Block, Document, Inline, Link, Stat } from '../../document/document.ts';
@@ -28,7 +29,8 @@ const FROZEN: Link = { text: 'frozen', tone: 'bad' };
 const MAX_NAMES = 8;
 
 export async function access({ client, log, period, params }: ViewRequest): Promise<Document> {
-  const model = activeModel(await client.audit('GetAccess', {}));
+  const current = await client.audit('GetAccess', {});
+  const model = activeModel({ ...current, frozen: current.frozen.filter((one) => !isWorkloadRemoval(one)) });
   const person = params.get('person')?.trim();
   if (person) return await personPage(model, person, log);
   const { found, gaps } = await askForPage(log, period, (all) =>
@@ -95,7 +97,7 @@ function roleBlocks(model: AccessModel): Block[] {
   });
   const policyChange =
     model.policy.governance === undefined
-      ? 'A change of the policy needs no approval. Outside a cluster, whoever can write the policy file can change it.'
+      ? "A change of the policy needs approval only if it weakens a quorum. Root on a broker's host can override that, and so can whoever writes a single broker's policy file."
       : ['A change of the policy needs approval under ', code('governance'), '.'];
   const text = model.loaded.roles.map(({ id, methods }) => `${id}: ${methods.join(', ')}`).join('\n');
   const methods: Block[] =

@@ -582,6 +582,18 @@ it('the Access view credits a role that may only read with no change', async () 
   expect(await text('/access')).toContain('| Read the audit log and its findings |');
 });
 
+it("the Access view does not count a workload's removal as a freeze", async () => {
+  const cutOff = { kind: 'cut-off', subject: `${API}@2027-01-01T00:00:00.000Z` };
+  const removal = { ...cutOff, subject: `${cutOff.subject}+${'0'.repeat(64)}` };
+  const rules = [{ id: 'api', workloads: [API], keys: ['payments/jwt'], operations: ['sign'] }];
+  const policy = Buffer.from(JSON.stringify({ version: 1, rules }));
+  answers['GetAccess'] = { policy, abilities: [], frozen: [removal] };
+  expect(await text('/access')).toContain('Nothing is frozen.');
+  expect(await text('/access')).not.toContain('older credentials');
+  answers['GetAccess'] = { policy, abilities: [], frozen: [removal, cutOff] };
+  expect(await text('/access')).toContain('older credentials');
+});
+
 /** Activates a rule with a quorum, and `few`, its alternative with a named limit and the given terms. */
 function activateAlternative(terms = {}) {
   const scope = { workloads: [API], keys: ['payments/jwt'], operations: ['sign'] };
