@@ -114,6 +114,49 @@ it('does not certify the old key again, from its file or from a CSR', async () =
   expect(await sign('rekey')).toBe('OK');
 });
 
+it('does not certify a key that the workload has used, even without the old files', async () => {
+  await add('used', CA);
+  expect(await sign('used')).toBe('OK');
+  await succeed('workload remove used');
+  execFileSync('openssl', 'req -new -subj /CN=x -out used.csr -key client/used_key.pem'.split(' '), { cwd });
+  for (const file of ['used.pem', 'used_key.pem', 'used.json']) rmSync(join(cwd, 'client', file));
+  const refused = await run(`workload add used --key shop/k --allow sign --csr used.csr ${CA}`);
+  expect(refused.err).toContain('the key of the removed workload');
+  expect(existsSync(join(cwd, 'client/used.pem'))).toBe(false);
+});
+
+it('accepts a certificate from `ca issue` right after the removal', async () => {
+  await add('remote', CA);
+  await succeed('workload remove remote');
+  for (const file of ['remote.pem', 'remote_key.pem']) rmSync(join(cwd, 'client', file));
+  await succeed(`ca issue ${idOf('remote')} --out client/remote.pem ${CA}`);
+  expect(await add('remote')).toMatch(/certificate: +keep/);
+  expect(await sign('remote')).toBe('OK');
+});
+
+it('accepts a certificate from an offline `client add` right after the removal', async () => {
+  await add('local');
+  await succeed('workload remove local');
+  await succeed(`client add local-2 --spiffe-id ${idOf('local')}`);
+  expect(await add('local-2')).toMatch(/certificate: +keep/);
+  expect(await sign('local-2')).toBe('OK');
+});
+
+it('keeps a removal through a restart, and does not show it as a freeze', async () => {
+  await add('restart');
+  const old = filesOf('restart');
+  await succeed('workload remove restart');
+  await treasury.instance.end();
+  treasury.instance = await treasury.instance.serveAgain();
+  saveProfile('restart-old', old);
+  await add('restart');
+  expect([await sign('restart'), await sign('restart-old')]).toEqual(['OK', 'CREDENTIAL_FROZEN']);
+  expect(await succeed('status')).not.toContain(idOf('restart'));
+  const listed = await succeed('freezes');
+  expect(listed).toMatch(/^nothing is frozen\n\nREMOVED WORKLOAD/);
+  expect(listed).toContain(`${idOf('restart')} `);
+});
+
 it('gives the name to another identity without the old files', async () => {
   await add('moved', CA);
   await succeed('workload remove moved');

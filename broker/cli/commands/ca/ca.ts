@@ -14,6 +14,7 @@ import type { CliContext } from '../../shared/context.ts';
 import { lazy } from '../../shared/lazy.ts';
 import { fields, json, printable, write } from '../../shared/output.ts';
 import { type CaFlags, caFiles, openCa, replacePassphrase, withCaOptions } from './authority/own-ca.ts';
+import { awaitSecondAfter } from './authority/start-time.ts';
 import { addDismiss } from './dismiss.ts';
 import { AUTO_RENEW_OPTIONS, RENEW_OPTIONS, REPLACE_OPTIONS } from './options.ts';
 import { renewalJson, renewalText, requireRenewed } from './renewal-report.ts';
@@ -98,8 +99,12 @@ export function addCa(program: Command, context: CliContext): void {
         return report(flags, keyFile, false);
       }
       [flags.out, keyFile].forEach(requireNew);
+      const askedAt = Date.now();
       const ca = await openCa(context, flags);
-      const { certificate, key } = await ca.issue({ spiffeId, csr, dnsNames: flags.dns, days: flags.days });
+      const { dns: dnsNames = [], days } = flags;
+      // The CA cannot know of a removal, so only a broker's certificate is backdated.
+      const earliest = dnsNames.length > 0 ? undefined : await awaitSecondAfter(askedAt);
+      const { certificate, key } = await ca.issue({ spiffeId, csr, dnsNames, days, earliest });
       await save(flags, certificate, keyFile, key);
     });
 

@@ -24,6 +24,7 @@ import { withAdministrator } from '../ca/authority/ca-connection.ts';
 import { isIdentityFrozen } from '../ca/authority/eligibility.ts';
 import { identityFiles, openTrustedCa, readCertificate, spiffeIdIn } from '../ca/authority/identity-files.ts';
 import { caFiles } from '../ca/authority/own-ca.ts';
+import { awaitSecondAfter } from '../ca/authority/start-time.ts';
 import { proposalText } from '../policy/proposal.ts';
 import {
   bundleField,
@@ -247,7 +248,11 @@ async function addLocalClient(
   const directory = resolve(context.cwd, flags.instance);
   const client = { directory, name, spiffeId };
   const hasBootstrapCa = existsSync(join(directory, BOOTSTRAP_BUNDLE));
-  const create = () => (hasBootstrapCa ? addBootstrapClient(context, flags, client) : addClientTo(client));
+  async function create() {
+    // Without the broker, the command cannot know of a removal, so it does not backdate.
+    const dated = { ...client, earliest: await awaitSecondAfter(Date.now()) };
+    return hasBootstrapCa ? addBootstrapClient(context, flags, dated) : addClientTo(dated);
+  }
   const existing = existingFiles(client);
   const files = existing ?? (await create());
   const text = fields([
@@ -282,7 +287,7 @@ function existingFiles({
 async function addBootstrapClient(
   context: CliContext,
   flags: ClientFlags,
-  { directory, name, spiffeId }: Record<'directory' | 'name' | 'spiffeId', string>,
+  { directory, name, spiffeId, earliest }: Parameters<typeof addClientTo>[0],
 ): Promise<Record<'certificate' | 'key' | 'profile', string>> {
   checkName(name);
   const settings = operatorSettings(await deploymentFromDirectory(context, directory));
@@ -296,7 +301,7 @@ async function addBootstrapClient(
   const trustBundle = localBundle(context, flags, directory, settings.trustBundle);
   const ca = await openTrustedCa(context, flags, join(directory, BOOTSTRAP_BUNDLE));
   await writeFiles([
-    ...(await identityFiles(ca, paths, spiffeId)),
+    ...(await identityFiles(ca, paths, spiffeId, { earliest })),
     [profile, json({ ...settings, trustBundle, ...paths })],
   ]);
   return { ...paths, profile };

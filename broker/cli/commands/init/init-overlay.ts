@@ -184,7 +184,7 @@ async function issueCertificates(
     key: join(directory, 'secrets/tls/tls.key'),
   };
   const files = [
-    ...(await identityFiles(ca, broker, texts.brokerId, [POD.dnsName])),
+    ...(await identityFiles(ca, broker, texts.brokerId, { dnsNames: [POD.dnsName] })),
     ...(await identityFiles(ca, administratorFiles(directory), texts.administrator)),
   ];
   for (const [file, text] of files) overlay.set(relative(directory, file), text);

@@ -85,7 +85,7 @@ export async function initWithOwnCa(
   const ca = await openCa(context, flags, texts.trustDomain, passphrase);
   const files = missingFiles([
     [texts.trustBundle, ca.certificate],
-    ...(await identityFiles(ca, texts, texts.brokerId, [BROKER_DNS_NAME])),
+    ...(await identityFiles(ca, texts, texts.brokerId, { dnsNames: [BROKER_DNS_NAME] })),
     ...(await identityFiles(ca, administratorFiles(directory), texts.administrator)),
     ...plan.files,
   ]);

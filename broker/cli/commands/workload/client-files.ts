@@ -32,7 +32,7 @@ import type { AddFlags, FileFlags } from './flags.ts';
 import { readableFreezes, refuseFrozenKey, type SuppliedKey, suppliedKey } from './frozen-key.ts';
 import type { Instance } from './instance.ts';
 import { podFiles, podSteps, serviceAddress } from './pod-files.ts';
-import { planDiscard, removedFiles } from './removed-files.ts';
+import { planDiscard, refuseRemovedKey, removedFiles } from './removed-files.ts';
 
 interface ClientFiles {
   readonly profile: string;
@@ -200,7 +200,7 @@ export async function planClientFiles(
   }
   const trustBundle = (): string => bundleSource(context, flags, operator);
   const needsCertificate = Boolean(existing ? existing.certificate : !external) && !hasCertificate;
-  const supplied = needsCertificate ? await keyToCertify(context, client, key, csr) : undefined;
+  const supplied = needsCertificate ? await keyToCertify(instance, client, key, csr) : undefined;
   const discard = await planDiscard(removed, key, supplied);
   const usesDevelopmentCa =
     addresses && !flags.caDir && !instance.remote && existsSync(join(directory, 'pki/ca.key'));
@@ -289,16 +289,19 @@ function requireCreatable(profile: Profile, needsCertificate: boolean): void {
   }
 }
 
-/** Returns undefined if the command generates the key. @throws CliError if the key is frozen */
+/** Returns undefined if the command generates the key. @throws CliError if the key is frozen or a removed workload's */
 async function keyToCertify(
-  context: CliContext,
-  { freezes, removed }: ClientPast,
+  instance: Instance,
+  client: Client,
   keyFile: string,
   csr: Buffer | undefined,
 ): Promise<SuppliedKey | undefined> {
+  const { freezes, removed } = client;
   if (csr === undefined && removed.length > 0) return undefined;
   const supplied = await suppliedKey(keyFile, csr);
-  if (supplied) await refuseFrozenKey(context, async () => ({ freezes }), supplied);
+  if (supplied === undefined) return undefined;
+  await refuseFrozenKey(instance.context, async () => ({ freezes }), supplied);
+  await refuseRemovedKey(instance, client, supplied);
   return supplied;
 }
 

@@ -1,15 +1,19 @@
 /** Recognises the client files whose certificate `workload remove` has ended, so that a new client never gets them. */
 
-import type { X509Certificate } from 'node:crypto';
+import type { KeyObject, X509Certificate } from 'node:crypto';
 import { existsSync } from 'node:fs';
 import { rm } from 'node:fs/promises';
 import { join } from 'node:path';
+import { firstEntries } from '../../../audit/query/queries.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import { pemSourceExists } from '../../../common/text/secret-path.ts';
+import { messageOf } from '../../../common/unknown.ts';
+import { credentialKeyOf } from '../../../identity/credential-key.ts';
 import { isCreatedByInit } from '../../../identity/x509/bootstrap-root.ts';
 import { parseCertificate } from '../../../identity/x509/certificate.ts';
 import { ORIGIN_OID } from '../../../identity/x509/lineage.ts';
 import { cutOffsIn } from '../../../state/cut-offs.ts';
+import { brokerQueries } from '../../investigation/query/broker-queries.ts';
 import type { Profile } from '../../shared/profile.ts';
 import type { Eligibility } from '../ca/authority/eligibility.ts';
 import { readCertificate, spiffeIdIn } from '../ca/authority/identity-files.ts';
@@ -63,21 +67,47 @@ function isEnded(freezes: Freezes, certificate: X509Certificate | undefined): bo
   return removedAt !== undefined && certificate.validFromDate.getTime() <= removedAt;
 }
 
-/**
- * Returns the step that deletes the files. Keeps `keyFile` if the holder has put the key of their CSR there.
- * @throws CliError if that is the key of the ended certificate
- */
+/** @throws CliError if the ended certificate's file or the audit log shows that the removed workload had this key */
+export async function refuseRemovedKey(
+  instance: Instance,
+  { spiffeId, freezes, removed }: { spiffeId: string; freezes: Freezes; removed: readonly string[] },
+  { publicKey, source }: SuppliedKey,
+): Promise<void> {
+  const certificate = removed.find((file) => /(?<!_key)\.(pem|crt)$/.test(file));
+  const isInFile = certificate !== undefined && publicKey.equals(readCertificate(certificate).publicKey);
+  const isOld = isInFile || (await wasUsedBeforeRemoval(instance, freezes, spiffeId, publicKey));
+  if (!isOld) return;
+  throw new CliError(EXIT.failed, `${source} has the key of the removed workload, so nothing was changed`, {
+    advice: 'repeat the command with a new key',
+  });
+}
+
+/** Warns and returns false if the caller cannot read the log. The ended certificate is refused in any case. */
+async function wasUsedBeforeRemoval(
+  { client, context }: Instance,
+  freezes: Freezes,
+  workload: string,
+  publicKey: KeyObject,
+): Promise<boolean> {
+  const removedAt = lastRemoval(freezes, workload);
+  if (removedAt === undefined) return false;
+  const until = new Date(removedAt).toISOString();
+  const filter = { workload, until, credentialKey: credentialKeyOf(publicKey) };
+  try {
+    const { entries } = await firstEntries(brokerQueries(client), filter, { limit: 1 });
+    return entries.length > 0;
+  } catch (error) {
+    context.warn?.(`cannot check whether the removed workload had this key: ${messageOf(error)}`);
+    return false;
+  }
+}
+
+/** Returns the step that deletes the files. Keeps `keyFile` if the holder has put the key of their CSR there. */
 export async function planDiscard(
   removed: readonly string[],
   keyFile: string,
   supplied: SuppliedKey | undefined,
 ): Promise<() => Promise<void>> {
-  const certificate = removed.find((file) => /(?<!_key)\.(pem|crt)$/.test(file));
-  if (certificate && supplied?.publicKey.equals(readCertificate(certificate).publicKey)) {
-    throw new CliError(EXIT.failed, 'the CSR has the key of the removed workload, so nothing was changed', {
-      advice: 'repeat the command with a CSR for a new key',
-    });
-  }
   const inFile = supplied && removed.includes(keyFile) ? await suppliedKey(keyFile) : undefined;
   const isNewKey = inFile !== undefined && supplied?.publicKey.equals(inFile.publicKey);
   return async () => {

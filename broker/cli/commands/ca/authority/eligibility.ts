@@ -1,7 +1,6 @@
 /** Asks the broker which identities and keys may get a new certificate. */
 
 import type { KeyObject, X509Certificate } from 'node:crypto';
-import { setTimeout as pause } from 'node:timers/promises';
 import { compileLoadedPolicy } from '../../../../../policy/decide/compile.ts';
 import { hasPolicyAccess } from '../../../../../policy/decide/has-access.ts';
 import type { ControlClient } from '../../../../client/control-client.ts';
@@ -12,6 +11,7 @@ import type { LastmileConfig } from '../../../../server/config/config.ts';
 import { cutOffsIn, isCutOff } from '../../../../state/cut-offs.ts';
 import { loadedPolicy } from '../../../input/policy-file.ts';
 import { spiffeIdIn } from './identity-files.ts';
+import { awaitSecondAfter } from './start-time.ts';
 
 type Freezes = readonly {
   readonly kind: string;
@@ -21,8 +21,6 @@ type Freezes = readonly {
 }[];
 
 const FROZEN = 'it is frozen';
-/** A freeze that is further ahead comes from a wrong clock, which must not postdate a certificate. */
-const MAX_WAIT_MS = 10_000;
 
 export interface Eligibility {
   readonly freezes: Freezes;
@@ -51,21 +49,14 @@ function isCertificateCutOff(freezes: Freezes, certificate: X509Certificate): bo
   );
 }
 
-/**
- * Returns the first whole second after the identity's cut-off, and after its freeze, which may become one. Waits for
- * that second, so that a certificate which starts then is valid at once.
- */
+/** Awaits the first whole second after the identity's cut-off, and after its freeze, which may become one. */
 export async function awaitEarliestStart(freezes: Freezes, spiffeId: string): Promise<number | undefined> {
   const times = [
     ...freezes.filter(({ subject }) => subject === spiffeId).map(({ since }) => Date.parse(since)),
     ...cutOffsIn(freezes, spiffeId).map(({ time }) => Date.parse(time)),
   ].filter(Number.isFinite);
   if (times.length === 0) return undefined;
-  const start = Math.floor(Math.max(...times) / 1000) * 1000 + 1000;
-  const waitMs = start - Date.now();
-  if (waitMs > MAX_WAIT_MS) return undefined;
-  if (waitMs > 0) await pause(waitMs);
-  return start;
+  return await awaitSecondAfter(Math.max(...times));
 }
 
 export function isIdentityFrozen(freezes: Freezes, spiffeId: string): boolean {

@@ -25,7 +25,7 @@ export async function identityFiles(
   ca: OwnCa,
   paths: Paths,
   spiffeId: string,
-  dnsNames?: readonly string[],
+  options: Pick<Parameters<OwnCa['issue']>[0], 'dnsNames' | 'earliest'> = {},
 ): Promise<Files> {
   const publicKey = pemSourceExists(paths.key)
     ? parsed(`${shownPath(paths.key)} is not a private key`, () =>
@@ -40,7 +40,7 @@ export async function identityFiles(
   }
   const { certificate, key } = await ca.issue({
     spiffeId,
-    dnsNames,
+    ...options,
     spki: publicKey?.export({ type: 'spki', format: 'der' }),
   });
   return [...(key === undefined ? [] : [[paths.key, key] as const]), [paths.certificate, certificate]];
