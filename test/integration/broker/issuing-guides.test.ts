@@ -1,11 +1,12 @@
 /** Follows docs/guides/sign-jwt.md and the first section of issue-certificates.md on a development instance. */
 
 import { execFileSync } from 'node:child_process';
-import { appendFileSync, readFileSync, symlinkSync, writeFileSync } from 'node:fs';
+import { readFileSync, symlinkSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { createLocalJWKSet, jwtVerify } from 'jose';
 import { afterAll, beforeAll, expect, it } from 'vitest';
+import { Guide } from '../../fakes/commands/guide.ts';
 import { words } from '../../fakes/commands/shell-words.ts';
 import { typeIn } from '../../fakes/commands/terminal.ts';
 import { type RunningInstance, startInstance } from '../../fakes/instance/instance.ts';
@@ -24,18 +25,20 @@ const lastmile = (line: string) => typeIn(cwd, words(line).slice(1));
 const succeeded = { code: 0 };
 
 beforeAll(async () => {
-  const [, listener, publish] = blocks(page('sign-jwt'), 'yaml');
+  const [, listener] = blocks(page('sign-jwt'), 'yaml');
   instance = await startInstance({
     prepare: (directory) => {
       const config = join(directory, 'lastmile.yaml');
       const listen = `listen:\n${listener!.replace(':7446', ':0')}`;
       writeFileSync(config, readFileSync(config, 'utf8').replace('listen:\n', listen));
-      appendFileSync(join(directory, 'policy.yaml'), publish!);
     },
   });
   cwd = dirname(instance.directory);
   symlinkSync(instance.directory, join(cwd, '.lastmile'));
   symlinkSync(join(ROOT, 'node_modules'), join(cwd, 'node_modules'));
+  const guide = new Guide('docs/guides/sign-jwt.md', { cwd, instead: { 'lastmile serve': () => '' } });
+  guide.take('2.');
+  await guide.follow('2.');
 });
 afterAll(() => instance?.stop());
 

@@ -74,18 +74,13 @@ test('the walkthrough leads from the first-policy tutorial to a signature that a
   expect(await guide.run('lastmile policy check .lastmile/as-pasted.yaml')).toMatchObject({
     printed: expect.stringContaining("write this person's SPIFFE ID, or `none`"),
   });
-  const additions = [`rules:\n${guide.take(SECTION)}`, guide.take(SECTION), block.replace('FILL-IN', 'none')];
-  writeFileSync(join(instance.directory, 'without-tutorial.yaml'), additions.reduce(merged, newPolicy));
-  expect(await guide.run('lastmile policy check .lastmile/without-tutorial.yaml')).toMatchObject({ code: 0 });
-  writeFileSync(join(instance.directory, 'policy.yaml'), additions.reduce(merged, read('policy.yaml')));
+  writeFileSync(join(dirname(instance.directory), 'me.yaml'), block);
   await guide.next(SECTION);
 
   await page.goto(linkIn(await guide.next(SECTION)));
   await page.getByRole('button', { name: 'Sign in with a passkey' }).click();
-  await page.getByRole('heading', { name: 'Sign with payments/jwt' }).waitFor();
-  expect(await page.textContent('#approval-text')).toMatch(
-    /trying approvals.*pay 100 EUR.*a person has read/s,
-  );
+  await page.getByRole('heading', { name: 'Sign with trial/key' }).waitFor();
+  expect(await page.textContent('#approval-text')).toMatch(/trying approvals.*pay 100 EUR/s);
   expect(await overflowing(page)).toEqual([]);
   await savePictures(page, 'walkthrough-request');
   await page.getByRole('button', { name: 'Approve with your passkey' }).click();
