@@ -43,7 +43,8 @@ describe.each([
     fixture.now += QUORUM.withinMs + 1000;
     const id = await fixture.ask(attached(operation));
     expect((await fixture.seen(id)).act.content.kind).toBe('attached');
-    expect(await fixture.ask(attached(operation))).toBe(id);
+    // A member that opens inline requests could not use this one.
+    expect(await fixture.ask(inline)).not.toBe(id);
   });
 
   it.each([0, 1])('and its twin by digest: whichever is approved is used (%i)', async (chosen) => {

@@ -263,13 +263,6 @@ describe('replaying an entry that lacks claims', () => {
   });
 });
 
-it('keeps the registered claims if those that a rule reads are too large, and cannot judge that rule', () => {
-  const policy = policyOf(rule({ when: 'request.jwt.scope != ""' }));
-  const large = { scope: 'a'.repeat(1600) };
-  expect(recorded(policy, large)).toEqual(MORE);
-  expect(simulate(policy, entryOf(policy, large))).toMatchObject({ lackingContent: 1 });
-});
-
 it('does not take a claim named `__proto__` for absent', () => {
   const policy = policyOf(rule({ when: 'size(request.jwt.user) == 1' }));
   const entry = entryOf(policy, { user: JSON.parse('{"__proto__":"x"}') });

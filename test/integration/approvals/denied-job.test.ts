@@ -83,6 +83,7 @@ it('another run that the rule admits does both, although the limit is exhausted'
   expect((await refusal(admitted.sign(REQUEST))).reason).toBe('RATE_LIMITED');
   expect(await admitted.listApprovals()).toMatchObject([{ id }]);
   expect(await trailOf(admitted)).toContain(id);
+  expect(await trailOf(admitted)).toMatch(/^entry .*"operation":"Approvals.Open"/m);
   expect((await admitted.getReceipt(leafIndex)).entry).toBeDefined();
   expect(await admitted.withdrawApproval(id)).toMatchObject({ state: 'withdrawn' });
 });
