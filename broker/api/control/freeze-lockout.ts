@@ -62,33 +62,50 @@ async function administratorBehind(
 }
 
 async function lockoutWarning(
-  { freezes, administrators }: LockoutSources,
+  sources: LockoutSources,
   { kind, subject }: FreezeRow,
   caller: WorkloadIdentity,
   search: SearchLog,
 ): Promise<string | undefined> {
-  if (kind === 'workload' || kind === 'trust-domain') {
-    if (!administrators().some((id) => id === subject || id.startsWith(`spiffe://${subject}/`)))
-      return undefined;
-    if (!administrators().every((id) => freezes.isWorkloadFrozen(id))) return undefined;
-    const unfreeze =
-      kind === 'workload'
-        ? lastmile`unfreeze workload ${subject} --reason '…'`
-        : lastmile`unfreeze trust-domain ${subject} --reason '…'`;
-    return `every administrator is now frozen. An administrator can still run ${unfreeze}, and so can a thief of an administrator's key: freeze a stolen certificate as a credential`;
+  const { freezes, administrators } = sources;
+  if (kind === 'credential') {
+    const covered = [subject, ...freezes.keysFrozenWith(subject)];
+    const digests = await lockedOutDigests(sources, caller, search);
+    return digests.some((digest) => covered.includes(digest)) ? lastKeyWarning() : undefined;
   }
-  if (kind !== 'credential') return undefined;
+  if (kind !== 'workload' && kind !== 'trust-domain') return undefined;
+  if (!administrators().some((id) => id === subject || id.startsWith(`spiffe://${subject}/`)))
+    return undefined;
+  if (!administrators().every((id) => freezes.isWorkloadFrozen(id))) {
+    return (await lockedOutDigests(sources, caller, search)).length > 0 ? lastKeyWarning() : undefined;
+  }
+  const unfreeze =
+    kind === 'workload'
+      ? lastmile`unfreeze workload ${subject} --reason '…'`
+      : lastmile`unfreeze trust-domain ${subject} --reason '…'`;
+  return `every administrator is now frozen. An administrator can still run ${unfreeze}, and so can a thief of an administrator's key: freeze a stolen certificate as a credential`;
+}
+
+/** Returns the last known digests of the administrators who may lift freezes, or none if one of them has a usable key. */
+async function lockedOutDigests(
+  { freezes, administrators }: LockoutSources,
+  caller: WorkloadIdentity,
+  search: SearchLog,
+): Promise<string[]> {
+  const unfrozen = administrators().filter((id) => !freezes.isWorkloadFrozen(id));
+  const lifters = unfrozen.length > 0 ? unfrozen : administrators();
   const isFrozen = (digest: string) => freezes.isFrozen('credential', digest);
   const own = digestsOfIdentity(caller);
-  if (administrators().includes(caller.spiffeId.id) && !own.some(isFrozen)) return undefined;
+  if (lifters.includes(caller.spiffeId.id) && !own.some(isFrozen)) return [];
   const all = await Promise.all(
-    administrators().map((id) => (id === caller.spiffeId.id ? own : search((log) => lastDigests(log, id)))),
+    lifters.map((id) => (id === caller.spiffeId.id ? own : search((log) => lastDigests(log, id)))),
   );
   const known = all.filter((digests) => digests !== undefined);
-  const covered = [subject, ...freezes.keysFrozenWith(subject)];
-  if (!known.flat().some((digest) => covered.includes(digest))) return undefined;
-  if (!known.every((digests) => digests.some(isFrozen))) return undefined;
-  return `this freezes the key of the last administrator that this broker has seen, and a frozen key cannot lift a freeze. To get back in, run ${lastmile`ca renew NAME --new-key`}, or have your CA certify a new key under the same SPIFFE ID`;
+  return known.every((digests) => digests.some(isFrozen)) ? known.flat() : [];
+}
+
+function lastKeyWarning(): string {
+  return `every administrator who could lift a freeze was last seen here with a key that is now frozen. To get back in, run ${lastmile`ca renew NAME --new-key`} for one of them, or have your CA certify a new key under the same SPIFFE ID`;
 }
 
 /** Returns every digest under which the identity's own credential can be frozen. */
