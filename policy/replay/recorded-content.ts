@@ -99,12 +99,11 @@ class Selection {
   #ofObject(object: Facts, reads: readonly ContentRead[], depth: number): InputValue | undefined {
     const isClaims = depth === 0 && this.#type === 'jwt';
     const members: Record<string, InputValue> = {};
-    const byName = Map.groupBy(reads, ({ path }) => memberName(path[depth]));
-    const ofAll = byName.get(MEMBERS) ?? [];
+    const readsOf = readsByMember(reads, depth);
     let hasOthers = false;
     for (const name of Object.keys(object)) {
       const isFixed = isClaims && JWT_FIELDS.has(name);
-      const own = isFixed ? ALL_MEMBERS : (byName.get(name)?.concat(ofAll) ?? ofAll);
+      const own = isFixed ? ALL_MEMBERS : readsOf(name);
       if (own.length === 0) {
         hasOthers = true;
         continue;
@@ -150,9 +149,17 @@ function selectsItem(step: ContentStep | undefined, index: number): boolean {
   return typeof step === 'object' ? step.items : step === String(index);
 }
 
-/** Returns `MEMBERS` for a step that selects every member. */
-function memberName(step: ContentStep | undefined): ContentStep | undefined {
-  return typeof step === 'object' && step.members ? MEMBERS : step;
+/** Returns a look-up of the reads whose step at `depth` selects a member. */
+function readsByMember(
+  reads: readonly ContentRead[],
+  depth: number,
+): (name: string) => readonly ContentRead[] {
+  const byStep = Map.groupBy(reads, ({ path }) => {
+    const step = path[depth];
+    return typeof step === 'object' && step.members ? MEMBERS : step;
+  });
+  const ofAll = byStep.get(MEMBERS) ?? [];
+  return (name) => byStep.get(name)?.concat(ofAll) ?? ofAll;
 }
 
 /** Returns undefined unless `value` is an entry's `inputs.typed`. */
