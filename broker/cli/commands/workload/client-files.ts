@@ -200,7 +200,7 @@ export async function planClientFiles(
   }
   const trustBundle = (): string => bundleSource(context, flags, operator);
   const needsCertificate = Boolean(existing ? existing.certificate : !external) && !hasCertificate;
-  const supplied = needsCertificate ? await keyToCertify(instance, client, key, csr) : undefined;
+  const supplied = needsCertificate ? await keyToCertify(context, flags, client, key, csr) : undefined;
   const discard = await planDiscard(removed, key, supplied);
   const usesDevelopmentCa =
     addresses && !flags.caDir && !instance.remote && existsSync(join(directory, 'pki/ca.key'));
@@ -291,7 +291,8 @@ function requireCreatable(profile: Profile, needsCertificate: boolean): void {
 
 /** Returns undefined if the command generates the key. @throws CliError if the key is frozen or a removed workload's */
 async function keyToCertify(
-  instance: Instance,
+  context: CliContext,
+  flags: FileFlags,
   client: Client,
   keyFile: string,
   csr: Buffer | undefined,
@@ -300,8 +301,8 @@ async function keyToCertify(
   if (csr === undefined && removed.length > 0) return undefined;
   const supplied = await suppliedKey(keyFile, csr);
   if (supplied === undefined) return undefined;
-  await refuseFrozenKey(instance.context, async () => ({ freezes }), supplied);
-  await refuseRemovedKey(instance, client, supplied);
+  await refuseFrozenKey(context, async () => ({ freezes }), supplied);
+  await refuseRemovedKey(context, flags, client, supplied);
   return supplied;
 }
 

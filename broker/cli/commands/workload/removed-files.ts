@@ -4,6 +4,7 @@ import type { KeyObject, X509Certificate } from 'node:crypto';
 import { existsSync } from 'node:fs';
 import { rm } from 'node:fs/promises';
 import { join } from 'node:path';
+import { messagesOf } from '../../../audit/history/verdict.ts';
 import { firstEntries } from '../../../audit/query/queries.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import { pemSourceExists } from '../../../common/text/secret-path.ts';
@@ -13,14 +14,22 @@ import { isCreatedByInit } from '../../../identity/x509/bootstrap-root.ts';
 import { parseCertificate } from '../../../identity/x509/certificate.ts';
 import { ORIGIN_OID } from '../../../identity/x509/lineage.ts';
 import { cutOffsIn } from '../../../state/cut-offs.ts';
-import { brokerQueries } from '../../investigation/query/broker-queries.ts';
+import { withHistory } from '../../investigation/query/open-history.ts';
+import type { CliContext } from '../../shared/context.ts';
 import type { Profile } from '../../shared/profile.ts';
 import type { Eligibility } from '../ca/authority/eligibility.ts';
 import { readCertificate, spiffeIdIn } from '../ca/authority/identity-files.ts';
+import type { FileFlags } from './flags.ts';
 import { type SuppliedKey, suppliedKey } from './frozen-key.ts';
 import { type Instance, rulePrefix } from './instance.ts';
 
 type Freezes = Eligibility['freezes'];
+
+interface FormerClient {
+  readonly spiffeId: string;
+  readonly freezes: Freezes;
+  readonly removed: readonly string[];
+}
 
 /** Returns the time of the workload's latest removal, in milliseconds. */
 export function lastRemoval(freezes: Freezes, spiffeId: string): number | undefined {
@@ -69,35 +78,42 @@ function isEnded(freezes: Freezes, certificate: X509Certificate | undefined): bo
 
 /** @throws CliError if the ended certificate's file or the audit log shows that the removed workload had this key */
 export async function refuseRemovedKey(
-  instance: Instance,
-  { spiffeId, freezes, removed }: { spiffeId: string; freezes: Freezes; removed: readonly string[] },
+  context: CliContext,
+  flags: FileFlags,
+  client: FormerClient,
   { publicKey, source }: SuppliedKey,
 ): Promise<void> {
-  const certificate = removed.find((file) => /(?<!_key)\.(pem|crt)$/.test(file));
+  const certificate = client.removed.find((file) => /(?<!_key)\.(pem|crt)$/.test(file));
   const isInFile = certificate !== undefined && publicKey.equals(readCertificate(certificate).publicKey);
-  const isOld = isInFile || (await wasUsedBeforeRemoval(instance, freezes, spiffeId, publicKey));
+  const isOld = isInFile || (await wasUsedBeforeRemoval(context, flags, client, publicKey));
   if (!isOld) return;
   throw new CliError(EXIT.failed, `${source} has the key of the removed workload, so nothing was changed`, {
     advice: 'repeat the command with a new key',
   });
 }
 
-/** Warns and returns false if the caller cannot read the log. The ended certificate is refused in any case. */
+/** Warns and returns false if the caller cannot read the logs. The ended certificate is refused in any case. */
 async function wasUsedBeforeRemoval(
-  { client, context }: Instance,
-  freezes: Freezes,
-  workload: string,
+  context: CliContext,
+  flags: FileFlags,
+  { spiffeId: workload, freezes }: FormerClient,
   publicKey: KeyObject,
 ): Promise<boolean> {
   const removedAt = lastRemoval(freezes, workload);
   if (removedAt === undefined) return false;
   const until = new Date(removedAt).toISOString();
   const filter = { workload, until, credentialKey: credentialKeyOf(publicKey) };
+  const warn = (why: string) =>
+    context.warn?.(`cannot check whether the removed workload had this key: ${why}`);
   try {
-    const { entries } = await firstEntries(brokerQueries(client), filter, { limit: 1 });
-    return entries.length > 0;
+    const { found, gaps } = await withHistory(context, flags, undefined, ({ history }) =>
+      history.ask((log) => firstEntries(log, filter, { limit: 1 }), { about: 'all-entries' }),
+    );
+    if (found.entries.length > 0) return true;
+    for (const message of messagesOf(gaps)) warn(message);
+    return false;
   } catch (error) {
-    context.warn?.(`cannot check whether the removed workload had this key: ${messageOf(error)}`);
+    warn(messageOf(error));
     return false;
   }
 }
