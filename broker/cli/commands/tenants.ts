@@ -1,5 +1,6 @@
 /** Defines `lastmile tenants`, which manages tenants' policy files and lists the owners of keys and rules. */
 
+import { hash } from 'node:crypto';
 import type { Command } from 'commander';
 import { diffPolicies } from '../../../policy/diff/diff.ts';
 import { gainsOf, type PolicyGains, UNKNOWN_GAINS } from '../../../policy/diff/gains.ts';
@@ -13,7 +14,6 @@ import { lastmileLine, withOptions } from '../../common/command-hint.ts';
 import { CliError, EXIT } from '../../common/errors/cli-error.ts';
 import type { Confirmation__Output } from '../../proto/gen/lastmile/v1/Confirmation.ts';
 import type { SetTenantPolicyResponse__Output } from '../../proto/gen/lastmile/v1/SetTenantPolicyResponse.ts';
-import { policyHash } from '../../server/policy/history.ts';
 import { readBase, recordBase, requireCurrent } from '../broker-files/file-base.ts';
 import { readFileBytes, writeOutput } from '../input/files.ts';
 import { warnOfFindings } from '../input/policy-file.ts';
@@ -183,7 +183,7 @@ async function checkedBase(
   if (active === undefined) return {};
   const show = withOptions(lastmileLine`tenants show --out FILE`, { tenant: flags.tenant });
   requireCurrent(context, file, { base, active: active.content, content }, show);
-  return { base: policyHash(active.content) };
+  return { base: `sha256:${hash('sha256', active.content)}` };
 }
 
 async function readTenantFile({ context, args: { file } }: FileInput): Promise<Buffer> {

@@ -1,6 +1,7 @@
 /** Supplies the metrics about the policy, budgets and approvals. */
 
 import type { MetricSources } from '../../common/telemetry/metric-table.ts';
+import { isWorkloadRemoval } from '../../state/cut-offs.ts';
 import { FREEZE_KINDS } from '../../state/freezes.ts';
 import { issuerRemainingRatio } from '../policy/issuer-validity.ts';
 import type { AlarmCollector } from '../status/alarm-collector.ts';
@@ -34,7 +35,8 @@ export function policyMetrics(parts: BrokerComponents, alarms: AlarmCollector) {
           : { source: `certificateProfiles[${profile.id}].issuer`, remaining };
       }),
     freezes: () => {
-      const byKind = Map.groupBy(parts.freezes.list(), ({ kind }) => kind);
+      const freezes = parts.freezes.list().filter((one) => !isWorkloadRemoval(one));
+      const byKind = Map.groupBy(freezes, ({ kind }) => kind);
       return Object.fromEntries(FREEZE_KINDS.map((kind) => [kind, byKind.get(kind)?.length ?? 0]));
     },
     filesNotInForce: async () => ({ policy: policy.refusal !== '' }),
