@@ -1,7 +1,6 @@
 /** Supplies the metrics about the policy, budgets and approvals. */
 
 import type { MetricSources } from '../../common/telemetry/metric-table.ts';
-import { isWorkloadRemoval } from '../../state/cut-offs.ts';
 import { FREEZE_KINDS } from '../../state/freezes.ts';
 import { issuerRemainingRatio } from '../policy/issuer-validity.ts';
 import type { AlarmCollector } from '../status/alarm-collector.ts';
@@ -35,8 +34,7 @@ export function policyMetrics(parts: BrokerComponents, alarms: AlarmCollector) {
           : { source: `certificateProfiles[${profile.id}].issuer`, remaining };
       }),
     freezes: () => {
-      const freezes = parts.freezes.list().filter((one) => !isWorkloadRemoval(one));
-      const byKind = Map.groupBy(freezes, ({ kind }) => kind);
+      const byKind = Map.groupBy(parts.freezes.list(), ({ kind }) => kind);
       return Object.fromEntries(FREEZE_KINDS.map((kind) => [kind, byKind.get(kind)?.length ?? 0]));
     },
     filesNotInForce: async () => ({ policy: policy.refusal !== '' }),
