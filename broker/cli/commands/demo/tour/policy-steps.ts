@@ -1,5 +1,6 @@
 /** The tour's steps that show what a rule can require. Each returns what it saw, or throws if that was not expected. */
 
+import { contentProof } from '../../../../approvals/request/approval-request.ts';
 import { LastmileError } from '../../../../client/client.ts';
 import { jwsSign } from '../../approvals/approver-signature.ts';
 import { APPROVERS, BURST_LIMIT, HOUR_MS, HOURS_UNTIL_OPEN, ISSUER, KEYS, WORKLOAD } from './cast.ts';
@@ -23,7 +24,9 @@ export async function quorum(session: Session): Promise<string> {
     const approver = await session.person(name);
     const { approval } = await approver.approvals('Get', { id });
     if (approval === null) throw new Error(`${name} cannot see the approval request ${id}`);
-    await approver.approvals('Approve', { id, jws: jwsSign(session.privateKey(name), approval.act) });
+    const { content } = await approver.approvals('GetAttachment', { id });
+    const jws = jwsSign(session.privateKey(name), approval.act);
+    await approver.approvals('Approve', { id, jws, contentProof: contentProof(id, content) });
   }
   await requireValid(await session.workload(), KEYS.approved, [await session.sign(KEYS.approved)]);
   const votes = APPROVERS.map(({ name, team }) => `${team} (${name})`);
