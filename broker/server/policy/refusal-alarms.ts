@@ -26,7 +26,7 @@ export class FileRefusal extends Error {
 
 interface RefusedFile {
   readonly file: string;
-  /** The file's hash. */
+  /** The hash of the file, or empty if it cannot be read. */
   readonly offered: string;
   /** The active policy's hash. */
   readonly active: string;
@@ -81,8 +81,11 @@ function editAgainOrApply(file: string): Remedy {
 }
 
 /** A standalone broker writes an activated policy to the file, and keeps the text that this replaces. */
-function revert({ file, active, isShared }: RefusedFile): Remedy {
-  if (!isShared) return [{ command: activation(active), when: KEEP, note: 'replace or dismiss the file' }];
+function revert({ file, offered, active, isShared }: RefusedFile): Remedy {
+  const isReadable = offered !== '';
+  if (isReadable && !isShared) {
+    return [{ command: activation(active), when: KEEP, note: 'replace or dismiss the file' }];
+  }
   return [
     { command: lastmileLine`policy show --out ${file}`, when: KEEP, note: "run it on this broker's host" },
     { command: lastmileLine`policy reload`, when: KEEP },

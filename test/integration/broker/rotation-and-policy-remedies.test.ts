@@ -74,7 +74,8 @@ it('puts the active policy back into an invalid or missing file', async () => {
   await expectRemedy('policy-file-invalid', alarms, follow('the active policy is the right one'));
   rmSync(file);
   await attempt(['policy', 'reload']);
-  await expectRemedy('policy-file-invalid', alarms, follow('the broker cannot write the file'));
+  await expectRemedy('policy-file-invalid', alarms, follow('the active policy is the right one'));
+  expect(readFileSync(file, 'utf8')).toContain('per: life');
 });
 
 it('deactivates and retires old versions', async () => {
