@@ -14,7 +14,7 @@ import { replays, simulate } from './simulate.ts';
 
 const HERE = import.meta.dirname;
 /** One process runs each list. */
-const SEEDS = IS_FULL ? ['1-50', '51-100'] : ['1-27', '28-54'];
+const SEEDS = IS_FULL ? ['1-50', '51-100'] : ['1-28', '29-56'];
 const KEPT = Object.entries({ ...REGRESSIONS, ...RARE_PATHS });
 const HALVES = Object.values(Object.groupBy(KEPT, (_, index) => index % 2));
 
