@@ -67,7 +67,7 @@ async function install(site: Site): Promise<void> {
       workloads: [RELEASE_JOB],
       keys: ['release/*'],
       operations: ['sign'],
-      quorum,
+      quorum: { ...quorum, bind: ['run_id', 'sha'] },
     });
     policy.keys = [{ id: 'scheduled', keys: ['payments/*', 'release/*'], rotation: { every: '90d' } }];
     policy.lifecycle = [
