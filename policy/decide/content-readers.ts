@@ -1,4 +1,4 @@
-/** Finds what each rule reads of a typed request's content, which decides what the request's audit entry holds. */
+/** Finds the parts of a typed request's content that each rule reads. The request's audit entry holds those parts. */
 
 import { ITEMS, presenceAt, valueAt } from '../condition/content-reads.ts';
 import { contentReadsOf } from '../condition/expression.ts';
@@ -13,7 +13,7 @@ import { excludesAlgorithm, excludesTime } from './cover.ts';
 
 const readsByRule = new WeakMap<DynamicParts, Map<Operation, readonly ContentRead[]>>();
 
-/** @param rules those for the request's workload and key */
+/** @param rules the rules for the request's workload and key */
 export function contentReadersOf(
   rules: readonly CompiledRule[],
   context: EvaluationContext,
@@ -45,7 +45,7 @@ function readsOf(parts: DynamicParts, operation: Operation): ContentRead[] {
   const { jwt, dsse } = parts.typed;
   const expressions = expressionsOf(parts).filter((text) => text !== '');
   const reads = expressions.flatMap((text) => contentReadsOf(text, type));
-  // The constraints that are not named below read fields that an entry has if it has any.
+  // The constraints that are not named below read only fixed fields, which every entry with facts holds.
   if (parts.typed[constraint] !== undefined) reads.push(presenceAt([]));
   // Once each listed claim is known to be present or absent, any other claim fails the list, whatever its name.
   if (type === 'jwt') reads.push(...(jwt?.claims ?? []).map((name) => presenceAt([name])));
@@ -53,7 +53,7 @@ function readsOf(parts: DynamicParts, operation: Operation): ContentRead[] {
   return reads;
 }
 
-/** Goes only by what every entry holds, so that a replay gets the same answer as the request did. */
+/** Uses only the fields that every entry holds, so that a replay gets the same answer as the request did. */
 function mayApply({ schedule, observeUntil, typed }: DynamicParts, context: EvaluationContext): boolean {
   // A dry run lifts the rule's dates.
   if (observeUntil === undefined && excludesTime(schedule, context)) return false;

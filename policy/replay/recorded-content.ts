@@ -1,8 +1,8 @@
 /**
- * Selects what an audit entry holds of typed content, and tells a replay what the entry lacks.
+ * Selects the parts of typed content that an audit entry holds, and reports the missing parts to a replay.
  *
- * Nobody can erase an entry, so a JWT or a DSSE statement keeps only its fixed fields and the parts that a rule reads.
- * Marks in the facts show where something was left out. They name nothing but what a rule names.
+ * Entries cannot be erased, so a JWT or a DSSE statement keeps only its fixed fields and the parts that a rule reads.
+ * Marks in the facts show where content was omitted. A mark has a claim's name only if a rule names that claim.
  */
 
 import { isRecord } from '../../broker/common/unknown.ts';
@@ -72,13 +72,13 @@ class Selection {
   }
 
   ofContent(facts: Facts, reads: readonly ContentRead[]): InputValue | undefined {
-    // A certificate's entry is the record of what the CA issued.
+    // A certificate's entry is the CA's record of issuance, so it keeps every field.
     if (this.#type === 'x509' || this.#type === 'ssh') return encodeFact(facts, 0);
     if (reads.some((read) => readsAllAt(read, 0))) return this.#ofObject(facts, ALL_MEMBERS, 0);
     return this.#ofObject(facts, this.#type === 'dsse' ? [...DSSE_READS, ...reads] : reads, 0);
   }
 
-  /** @param reads those whose first `depth` steps lead to `value` */
+  /** @param reads the reads whose first `depth` steps lead to `value` */
   #of(value: FactValue, reads: readonly ContentRead[], depth: number): InputValue | undefined {
     if (reads.some((read) => readsAllAt(read, depth))) return encodeFact(value, depth);
     const deeper = reads.filter(({ path }) => path.length > depth);
@@ -180,7 +180,7 @@ export function decodeContent(value: unknown): RecordedContent | undefined {
   };
 }
 
-/** True if the recorded facts do not show what `read` would find. */
+/** True if the recorded facts lack the value that `read` would find. */
 export function lacks(marked: unknown, read: ContentRead): boolean {
   if (marked === WITHHELD) return true;
   const [first] = read.path;

@@ -11,7 +11,7 @@ import { HOLD_SECONDS, MIN_REQUESTS, rolloutOf } from './policy-stages.ts';
 /** Stays below the RPC message size limit. To propose a larger policy, use the broker's own policy file. */
 export const MAX_PROPOSAL_BYTES: number = 2 * 1024 * 1024;
 
-/** The broker compares a large policy for many seconds, and gives up after a minute. */
+/** The broker compares a large policy for many seconds, and times out after a minute. */
 export const CHANGE_TIMEOUT_SECONDS = 90;
 
 /** `minRequests` is set if the proposal is for a staged rollout that needs no traffic, and `atOnce` if it is for none. */
