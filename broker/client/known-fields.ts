@@ -197,6 +197,7 @@ const OPTIONS = {
     dataKeyCache: { maxAgeMs: true, maxUses: true },
     envelopeVersion: true,
     refuseAesEnvelopeV3: true,
+    allowAesEnvelopeV3: true,
   } satisfies FieldsOf<ProfileOptions>,
   onBehalfOf: JWT_SOURCE,
   signStream: { maxInFlight: true },

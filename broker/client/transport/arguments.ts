@@ -159,6 +159,7 @@ const OPTION_RULES = Object.entries<OptionRule>({
     (value) => value === false || ['maxAgeMs', 'maxUses'].every((name) => isCount(Object(value)[name])),
   ],
   envelopeVersion: ['3 or 4', (value) => value === 3 || value === 4],
+  allowAesEnvelopeV3: BOOLEAN,
   refuseAesEnvelopeV3: BOOLEAN,
   onRetry: FUNCTION,
   onEvidence: FUNCTION,

@@ -54,7 +54,9 @@ export interface ConnectOptions extends IdentityOptions {
    * Defaults to 4. An RSA key always uses 3.
    */
   readonly envelopeVersion?: 3 | 4 | undefined;
-  /** Makes `open` reject version 3 under an AES key, which a result of `encrypt` can forge. Not with `envelopeVersion: 3`. */
+  /** Reads envelope version 3 under an AES key, which a result of `encrypt` can forge, until stored ones are converted. */
+  readonly allowAesEnvelopeV3?: boolean | undefined;
+  /** @deprecated Has no effect. */
   readonly refuseAesEnvelopeV3?: boolean | undefined;
 }
 
