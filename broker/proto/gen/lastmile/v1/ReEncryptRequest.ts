@@ -11,6 +11,7 @@ export interface ReEncryptRequest {
   'raw'?: (_lastmile_v1_RawCiphertext | null);
   'addEncryptionContext'?: (boolean);
   'discard'?: (boolean);
+  'dataKey'?: (boolean);
   'requestId'?: (Buffer | Uint8Array | string);
   'waitForApproval'?: (boolean);
   'emergency'?: (boolean);
@@ -25,6 +26,7 @@ export interface ReEncryptRequest__Output {
   'raw': (_lastmile_v1_RawCiphertext__Output | null);
   'addEncryptionContext': (boolean);
   'discard': (boolean);
+  'dataKey': (boolean);
   'requestId': (Buffer);
   'waitForApproval': (boolean);
   'emergency': (boolean);
