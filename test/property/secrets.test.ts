@@ -4,7 +4,7 @@ import { readdirSync } from 'node:fs';
 import { join } from 'node:path';
 import { DatabaseSync } from 'node:sqlite';
 import * as fc from 'fast-check';
-import { afterAll, beforeAll, expect, test } from 'vitest';
+import { afterAll, beforeAll, expect, test, vi } from 'vitest';
 import { writeSnapshot } from '../../broker/server/recovery/snapshots.ts';
 import { SETTLE } from '../fakes/approvals/approval-fixture.ts';
 import { callerWithKey, RepeatFixture } from '../fakes/key-use/idempotency-fixture.ts';
@@ -34,6 +34,8 @@ ${Object.entries(COSTS)
 
 let origin: RepeatFixture;
 beforeAll(async () => {
+  // Periodic maintenance stores its progress, so a run that a busy machine delays would differ from its twin.
+  vi.useFakeTimers({ toFake: ['setInterval', 'clearInterval'] });
   origin = await RepeatFixture.start(policyText);
   for (const rule of Object.keys(COSTS))
     await origin.createKeys({ [`${rule}/box`]: 'A256GCM', [`${rule}/tag`]: 'HS256' });
