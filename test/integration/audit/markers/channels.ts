@@ -15,6 +15,25 @@ export const SINKS = ['jsonl', 'ocsf', 'otlp', 'syslog'] as const;
 export type Channel =
   (typeof SINKS)[number] | 'audit log' | 'evidence' | 'webhook' | 'traces' | 'metrics' | 'operational log';
 
+/** Reads a running broker's log or its evidence. Starts again if the broker replaces a partial tile meanwhile. */
+function storedText(directory: string, isEvidence: boolean): string {
+  const paths = readdirSync(directory, { recursive: true, withFileTypes: true })
+    .filter((file) => file.isFile())
+    .filter(({ parentPath }) => parentPath.includes('/audit/evidence') === isEvidence)
+    .map(({ parentPath, name }) => join(parentPath, name));
+  const texts: string[] = [];
+  for (const path of paths) {
+    try {
+      const bytes = readFileSync(path);
+      texts.push((path.endsWith('.zst') ? zstdDecompressSync(bytes) : bytes).toString('latin1'));
+    } catch (error) {
+      if ((error as NodeJS.ErrnoException).code !== 'ENOENT') throw error;
+      return storedText(directory, isEvidence);
+    }
+  }
+  return texts.join('\n');
+}
+
 export class Channels {
   /** What has arrived, by the first segment of the URL's path, or by its last for telemetry. */
   readonly #received = new Map<string, string>();
@@ -68,14 +87,7 @@ export class Channels {
   textOf(channel: Channel, instance: RunningInstance): string {
     if (channel === 'operational log') return instance.output();
     if (channel !== 'audit log' && channel !== 'evidence') return this.#received.get(channel) ?? '';
-    return readdirSync(join(instance.directory, 'audit'), { recursive: true, withFileTypes: true })
-      .filter((file) => file.isFile())
-      .filter(({ parentPath }) => parentPath.includes('/audit/evidence') === (channel === 'evidence'))
-      .map(({ parentPath, name }) => {
-        const bytes = readFileSync(join(parentPath, name));
-        return (name.endsWith('.zst') ? zstdDecompressSync(bytes) : bytes).toString('latin1');
-      })
-      .join('\n');
+    return storedText(join(instance.directory, 'audit'), channel === 'evidence');
   }
 
   close(): void {
