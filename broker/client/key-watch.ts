@@ -16,7 +16,7 @@ export interface WatchedVersion {
   readonly algorithms: readonly string[];
   /** RFC 7638 thumbprints: usually one, several if each token has its own key pair, and none for a secret key. */
   readonly kids: readonly string[];
-  /** JWKs (RFC 7517). Empty once the version is compromised or scheduled for destruction; then discard its `kids`. */
+  /** JWKs (RFC 7517). Empty while verifiers must not trust the version; then discard its `kids`. */
   readonly jwks: readonly Readonly<Record<string, unknown>>[];
   /** For a version in pre-activation, its earliest activation time. Undefined if none is scheduled. */
   readonly usedFrom: Date | undefined;

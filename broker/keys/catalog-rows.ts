@@ -2,6 +2,7 @@
 
 import type { Algorithm, KeyPurpose, KeySpec } from '../../hsm-adapters/algorithms.ts';
 import type { CallOf } from '../state/cluster/call.ts';
+import { decodeState, encodeState } from '../state/encodings/state-mark.ts';
 import {
   type KeyRows,
   type KeyVersionRow,
@@ -37,8 +38,11 @@ export function withRestrictions(version: KeyVersion, pending: readonly KeyRestr
   let now = version;
   for (const [name, number, wanted, at] of pending) {
     if (name !== version.name || number !== version.version) continue;
-    const state = stateAfterRestriction(now, wanted) as KeyState;
-    if (state !== now.state) now = { ...now, state, stateSince: at, stateMark: undefined };
+    const stored = stateAfterRestriction(now, wanted);
+    if (stored !== encodeState(now)) {
+      const { state, stateMark } = decodeState(stored, at);
+      now = { ...now, state: state as KeyState, stateSince: at, stateMark };
+    }
     if (wanted.startsWith('compromised') && now.compromisedAt === '') now = { ...now, compromisedAt: at };
   }
   return now;

@@ -7,10 +7,13 @@ import { canonicalize } from '../audit/entry/canonical.ts';
 import type { EntryValue } from '../audit/entry/entry.ts';
 import { Failure } from '../common/errors/failure.ts';
 import { jwkOfPublicKey } from '../proto/jwk.ts';
+import { requireCapability } from '../state/capabilities/members.ts';
 import type { Cluster } from '../state/cluster/cluster.ts';
+import { encodeState, SUSPENDED_DEACTIVATED } from '../state/encodings/state-mark.ts';
 import { RestrictionWrites } from '../state/restriction-writes.ts';
 import {
   isRetired,
+  isSuspendedDeactivated,
   KeyRows,
   type KeyStore,
   type KeyVersionRow,
@@ -22,7 +25,7 @@ import { sha256Text } from './algorithms.ts';
 import { fromRow, type KeyRestriction, keysNamedIn, withRestrictions } from './catalog-rows.ts';
 import { CompromisedKeys } from './compromised-keys.ts';
 import { currentVersion } from './current-version.ts';
-import { isCompromised, isInService, type KeyState } from './key-state.ts';
+import { isCompromised, isInService, type KeyState, staysDeactivated } from './key-state.ts';
 
 export type Verification = 'always' | 'sampled' | 'never';
 
@@ -286,13 +289,13 @@ export class KeyCatalog {
     const changes = [
       ...versions.map((one) => ({
         version: one.version,
-        from: one.state,
+        from: encodeState(one),
         // A replica that applied the retirement without `rewritesTime` lacks the mark, and must reach the same result.
         ...(!isRetired(one) && { since: stateStamp(one) }),
         to,
         ...(rewritesTime && { rewritesTime }),
       })),
-      ...unchanged.map(({ version, state }) => ({ version, from: state, to: state })),
+      ...unchanged.map((one) => ({ version: one.version, from: encodeState(one), to: encodeState(one) })),
     ];
     const now = versions.map((version) => ({
       ...version,
@@ -329,11 +332,14 @@ export class KeyCatalog {
 
   /**
    * Takes a version out of use at once, then stores that (in the outbox, if a cluster's database is down). Returns the
-   * new value, which a peer may have changed first. @throws Failure see `RestrictionWrites.restrict`
+   * new value, which a peer may have changed first. @throws Failure see `RestrictionWrites.restrict` and `requireCapability`
    */
   async restrict(current: KeyVersion, to: KeyState): Promise<KeyVersion> {
     const { name, version, id } = current;
-    const restriction = [name, version, to, new Date().toISOString()] as const;
+    const stored = to === 'suspended' && staysDeactivated(current) ? SUSPENDED_DEACTIVATED : to;
+    if (stored === SUSPENDED_DEACTIVATED)
+      requireCapability(this.#cluster, 'suspension of deactivated versions');
+    const restriction = [name, version, stored, new Date().toISOString()] as const;
     const applied = withRestrictions(this.find(name, version) ?? current, [restriction]);
     await this.#writes.restrict({
       about: `key ${id} ${to}`,
@@ -406,10 +412,10 @@ export function originalObjects(version: KeyVersion): readonly TokenObject[] {
 }
 
 /** Key change entries include these as `settings`, so that recovery can update a state that is older than the log. */
-export function settingsOf({ version, state, verify, decryptOnly, rawSigning }: KeyVersion): {
-  readonly [name: string]: EntryValue;
-} {
-  return { version, state, verify, decryptOnly, rawSigning };
+export function settingsOf(one: KeyVersion): { readonly [name: string]: EntryValue } {
+  const { version, state, verify, decryptOnly, rawSigning } = one;
+  const mark = isSuspendedDeactivated(one) && { deactivated: true };
+  return { version, state, ...mark, verify, decryptOnly, rawSigning };
 }
 
 /** Returns the canonical JSON that approvals are bound to. A different key or setting needs a new approval. */

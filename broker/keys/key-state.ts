@@ -1,5 +1,7 @@
 /** Defines the key version states of NIST SP 800-57 part 1 revision 5, section 7, and what each state allows. */
 
+import { isRetired, isRolledBack, isSuspendedDeactivated, type StateTime } from '../state/tables/key-rows.ts';
+
 export type KeyState =
   | 'pre-activation'
   | 'active'
@@ -10,6 +12,8 @@ export type KeyState =
   | 'destroy-scheduled'
   | 'destroying'
   | 'destroyed';
+
+type MarkedState = { readonly state: KeyState } & Pick<StateTime, 'stateMark'>;
 
 interface StateUses {
   /** May sign, encrypt, and generate MACs and data keys. */
@@ -44,7 +48,28 @@ export function isDestroyedOrDestroying(state: KeyState): boolean {
   return state === 'destroying' || state === 'destroyed';
 }
 
-/** True if verifiers must drop the version's public key. */
+/**
+ * True if key sets list the version's public key. Verifiers need the next key before it signs, and old keys while their
+ * signatures may be valid.
+ */
+export function isPublished(version: MarkedState): boolean {
+  if (version.state === 'suspended') return false;
+  if (isRetired(version)) return false;
+  return !isWithdrawn(version.state);
+}
+
+/** True if the version is deactivated, and no command makes it active again. */
+export function staysDeactivated(version: MarkedState): boolean {
+  return version.state === 'deactivated' && !isRolledBack(version);
+}
+
+/** Returns the version's state, or the one that its suspension interrupts. */
+export function unsuspendedState(version: MarkedState): KeyState {
+  if (version.state !== 'suspended') return version.state;
+  return isSuspendedDeactivated(version) ? 'deactivated' : 'active';
+}
+
+/** True if the version is given up, which contains a theft. A suspension does not, because it is meant to end. */
 export function isWithdrawn(state: KeyState): boolean {
   return isCompromised(state) || state === 'destroy-scheduled' || isDestroyedOrDestroying(state);
 }

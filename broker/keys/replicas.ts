@@ -7,7 +7,7 @@ import { Failure } from '../common/errors/failure.ts';
 import { isRolledBack } from '../state/tables/key-rows.ts';
 import { Blocked } from './blockers/blocker.ts';
 import { everyObject, type KeyVersion } from './key-catalog.ts';
-import { isDestroyedOrDestroying, stateNeedsToken } from './key-state.ts';
+import { isDestroyedOrDestroying, stateNeedsToken, unsuspendedState } from './key-state.ts';
 import type { ObjectClaims } from './object-claims.ts';
 import type { TokenKeys } from './token-keys.ts';
 
@@ -83,7 +83,7 @@ export function mayServe({ state }: Replica): boolean {
 
 /** Drains, token removals, warnings and alerts all ignore a version for which this is false. */
 export function needsToken(version: KeyVersion): boolean {
-  return isRolledBack(version) || stateNeedsToken(version.state, version.purpose);
+  return isRolledBack(version) || stateNeedsToken(unsuspendedState(version), version.purpose);
 }
 
 /** True if the version is permanently lost: no configured token has it, or the object there is a different key. */

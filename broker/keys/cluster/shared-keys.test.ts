@@ -4,6 +4,7 @@ import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
 import { ABSENCE } from '../../../test/fakes/cluster/absences.ts';
 import { cutOff, type KeysBroker, KeysCluster } from '../../../test/fakes/cluster/keys-cluster.ts';
 import { once } from '../../../test/fakes/cluster/memory-cluster.ts';
+import { announceCapabilities } from '../../state/capabilities/members.ts';
 import { portOf } from '../../state/sqlite/port.ts';
 import { AbsenceRows } from '../../state/tables/absence-rows.ts';
 import { EncryptionRows } from '../../state/tables/encryption-rows.ts';
@@ -157,6 +158,23 @@ describe('key version restrictions in a cluster', () => {
     await b.lifecycle.change('resume', 'k', 1);
     await a.cluster.catchUp();
     expect(a.states('k')).toEqual(['active']);
+  });
+
+  it('suspends a deactivated version once every member can, and each resumes it as deactivated', async () => {
+    await a.lifecycle.change('deactivate', 'k', 1);
+    await expect(a.lifecycle.change('suspend', 'k', 1)).rejects.toMatchObject({
+      metadata: { cause: 'member-outdated' },
+    });
+    expect(a.states('k')).toEqual(['deactivated']);
+    announceCapabilities(b.cluster);
+    b.cluster.announce();
+    await once(a, () => a.cluster.peers().every(({ reports }) => reports['features'] !== undefined));
+    await a.lifecycle.change('suspend', 'k', 1);
+    await b.cluster.catchUp();
+    expect(b.states('k')).toEqual(['suspended']);
+    await b.lifecycle.change('resume', 'k', 1);
+    await a.cluster.catchUp();
+    expect([a.states('k'), b.states('k')]).toEqual([['deactivated'], ['deactivated']]);
   });
 
   it('a compromise marked during a database outage survives a restart and replicates later', async () => {

@@ -6,7 +6,7 @@ import { isResumed, isRolledBack } from '../../state/tables/key-rows.ts';
 import { MAX_GRACE_MS } from '../cluster/former-uses.ts';
 import type { ReadGap } from '../cluster/usage-format.ts';
 import type { KeyCatalog, KeyVersion } from '../key-catalog.ts';
-import { isDestroyedOrDestroying, isInService } from '../key-state.ts';
+import { isDestroyedOrDestroying, isInService, unsuspendedState } from '../key-state.ts';
 import { earliestUse } from '../provenance.ts';
 import { type LoggedReads, type Milestone, RECENT_MS, type Read, type ReadSources } from './read-search.ts';
 
@@ -92,7 +92,7 @@ function replacementsOf(version: KeyVersion, { successor, logs }: ReadHistory, c
   const [deactivation] = newestFirst(logs.map((log) => log.deactivation));
   const found: Milestone[] = [];
   if (successor !== undefined) found.push(activation ?? unlogged(earliestActivation(successor), clock));
-  if (isInService(state) || state === 'suspended') return found;
+  if (isInService(unsuspendedState(version))) return found;
   if (compromisedAt !== '') found.push(unlogged(compromisedAt, clock));
   if (deactivation !== undefined) return [...found, deactivation];
   // `stateSince` alone would be too late, because cancelling a destruction renews it.

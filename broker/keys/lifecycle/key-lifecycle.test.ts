@@ -2,6 +2,7 @@
 
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
 import { failureOf, KeyUseFixture } from '../../../test/fakes/key-use/key-use-fixture.ts';
+import { rowOf } from '../../state/capabilities/table.ts';
 import { KeyRows } from '../../state/tables/key-rows.ts';
 import type { KeyState } from '../key-state.ts';
 import { KeyLifecycle, stateAfter, TRANSITIONS, type Transition } from './key-lifecycle.ts';
@@ -28,7 +29,7 @@ describe('key version states', () => {
     'pre-activation': ['activate', 'compromise'],
     active: ['suspend', 'deactivate', 'roll-back', 'compromise'],
     suspended: ['resume', 'compromise'],
-    deactivated: ['compromise', 'destroy'],
+    deactivated: ['suspend', 'compromise', 'destroy'],
     'compromised-decrypts': ['compromise', 'destroy'],
     compromised: ['destroy'],
     'destroy-scheduled': ['resume', 'compromise'],
@@ -72,6 +73,38 @@ describe('key version states', () => {
     await bring(from);
     for (const transition of ['destroy', 'resume'] as const) await lifecycle.change(transition, KEY, 1);
     expect(stateOf(1)).toBe(to);
+  });
+
+  it.each([
+    ['deactivate', 'deactivated'],
+    ['roll-back', 'active'],
+  ] as const)(
+    'a version that is suspended after `%s` resumes as %s, also after a restart',
+    async (way, to) => {
+      for (const transition of [way, 'suspend'] as const) await lifecycle.change(transition, KEY, 1);
+      expect(stateOf(1)).toBe('suspended');
+      await fixture.catalog.reload();
+      expect(stateOf(1)).toBe('suspended');
+      await lifecycle.change('resume', KEY, 1);
+      await fixture.catalog.reload();
+      expect(stateOf(1)).toBe(to);
+    },
+  );
+
+  it('a deactivated version that is suspended can be marked compromised', async () => {
+    for (const way of ['deactivate', 'suspend', 'compromise'] as const) await lifecycle.change(way, KEY, 1);
+    await fixture.catalog.reload();
+    expect(stateOf(1)).toBe('compromised');
+  });
+
+  it('the suspension of a deactivated version blocks a rollback, and is no state that an older build resumes', async () => {
+    const { rollback } = rowOf('suspension of deactivated versions');
+    await lifecycle.change('suspend', KEY, 1);
+    expect(await rollback.uses(fixture)).toEqual([]);
+    for (const way of ['resume', 'deactivate', 'suspend'] as const) await lifecycle.change(way, KEY, 1);
+    expect(rollback.effect).toBe('blocks');
+    expect(await rollback.uses(fixture)).toEqual([expect.stringContaining(`${KEY}@1: resume it`)]);
+    expect(new KeyRows(fixture.store).settings(KEY, 1)?.state).toBe('suspended-deactivated');
   });
 
   it('rejects a transition of an unknown version or of the log key', async () => {

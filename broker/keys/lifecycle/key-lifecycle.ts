@@ -8,7 +8,7 @@ import { isRetired, isRolledBack, type RotationStep, type StateMark } from '../.
 import { Blocked, tokenBlocker } from '../blockers/blocker.ts';
 import type { SharedKeys } from '../cluster/shared-keys.ts';
 import type { KeyCatalog, KeyVersion } from '../key-catalog.ts';
-import { isInService, type KeyState } from '../key-state.ts';
+import { isInService, type KeyState, unsuspendedState } from '../key-state.ts';
 import { tokensMissingVersion } from '../replicas.ts';
 import type { TokenKeys } from '../token-keys.ts';
 
@@ -36,7 +36,7 @@ export const TRANSITIONS: Readonly<
   Record<Transition, { readonly from: readonly KeyState[]; readonly to: KeyState }>
 > = {
   activate: { from: ['pre-activation'], to: 'active' },
-  suspend: { from: ['active'], to: 'suspended' },
+  suspend: { from: ['active', 'deactivated'], to: 'suspended' },
   resume: { from: ['suspended', 'destroy-scheduled'], to: 'active' },
   deactivate: { from: ['active'], to: 'deactivated' },
   'roll-back': { from: ['active'], to: 'deactivated' },
@@ -75,7 +75,8 @@ export function stateAfter(
   if (transition !== 'resume') return TRANSITIONS[transition].to;
   if (isRetired({ state, stateMark })) return 'deactivated';
   if (state === 'destroy-scheduled') return compromisedAt === '' ? 'deactivated' : 'compromised';
-  return provenance === 'adopted' ? 'deactivated' : 'active';
+  if (provenance === 'adopted') return 'deactivated';
+  return state === 'suspended' ? unsuspendedState({ state, stateMark }) : 'active';
 }
 
 function markAfter(transition: Transition, to: KeyState): StateMark | undefined {
@@ -242,7 +243,7 @@ function isRestriction(transition: Transition, { state }: KeyVersion): boolean {
 }
 
 function isAllowed(transition: Transition, version: KeyVersion): boolean {
-  if (isRolledBack(version) && (transition === 'resume' || transition === 'suspend')) return true;
+  if (isRolledBack(version) && transition === 'resume') return true;
   if (isRetired(version) && transition === 'resume') return true;
   const { state, purpose } = version;
   const { from, to } = TRANSITIONS[transition];

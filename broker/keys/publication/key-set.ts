@@ -3,10 +3,9 @@
 import type { Algorithm } from '../../../hsm-adapters/algorithms.ts';
 import type { PolicySet, Publication } from '../../../policy/decision.ts';
 import type { StaticDocument } from '../../proto/static-document.ts';
-import { isRetired } from '../../state/tables/key-rows.ts';
 import { CompromisedKeys } from '../compromised-keys.ts';
 import { everyObject, type KeyVersion, publishKey } from '../key-catalog.ts';
-import { isWithdrawn, type KeyState } from '../key-state.ts';
+import { isPublished, type KeyState } from '../key-state.ts';
 import { distinctPublicKeys } from '../public-keys.ts';
 
 /** How long a verifier may cache the key status list and the log key. */
@@ -25,9 +24,8 @@ export interface PublishedKey extends KeyWithState {
   readonly publication: Publication;
 }
 
-/** Verifiers need the next key before it signs, and old keys while their signatures may be valid. */
 export const isVerifying = ({ state, version }: KeyWithState): boolean =>
-  !isWithdrawn(state) && !isRetired(version);
+  isPublished({ state, stateMark: version.stateMark });
 
 /** Returns signing keys only. Takes the whole catalog, because a key compromised under one name is so under all. */
 export function publishedKeys(

@@ -148,12 +148,13 @@ async function list(): Promise<List | undefined> {
 }
 
 describe('the published JWKS', () => {
-  it('omits compromised, destroyed and destroy-scheduled versions, and includes the rest', async () => {
-    const kept = (['pre-activation', 'active', 'suspended', 'deactivated'] as const).map((state, i) =>
+  it('omits suspended, compromised, destroyed and destroy-scheduled versions, and includes the rest', async () => {
+    const kept = (['pre-activation', 'active', 'deactivated'] as const).map((state, i) =>
       key(`pay/jwt#${i}`, { state }),
     );
     await changeTo(
       ...kept,
+      key('pay/jwt#7', { state: 'suspended' }),
       key('pay/jwt#8', { state: 'compromised' }),
       key('pay/jwt#9', { state: 'destroyed' }),
       key('pay/jwt#10', { state: 'destroy-scheduled' }),
@@ -165,8 +166,8 @@ describe('the published JWKS', () => {
     expect((await list())?.keys.map(({ status }) => status)).toEqual([
       'pre-activation',
       'active',
-      'suspended',
       'deactivated',
+      'suspended',
       'compromised',
       'destroyed',
       'destroy-scheduled',

@@ -30,7 +30,7 @@ const METHODS = {
 /** Each command's result, followed by the states in which it succeeds. */
 const MODEL = {
   activate: ['active', 'pre-activation'],
-  suspend: ['suspended', 'active', 'rolled-back'],
+  suspend: ['suspended', 'active', 'rolled-back', 'deactivated'],
   resume: ['active', 'suspended', 'rolled-back'],
   deactivate: ['deactivated', 'active'],
   compromise: ['compromised', 'pre-activation', 'active', 'suspended', 'deactivated', 'rolled-back'],
@@ -55,6 +55,8 @@ class Trial {
   states = ['active'];
   /** The versions that an operator confirmed or activated. */
   released = new Set([1]);
+  /** The versions that were suspended while they were deactivated. */
+  ended = new Set();
   isUrgent = false;
   needs = '';
 
@@ -107,6 +109,8 @@ keys: [{ id: tls, keys: [${key}], rotation: { overlap: 1m, waitLimit: 2m, ${keep
       expect(error === '').toBe(state === 'active');
     if (error === '') {
       if (result) states[version - 1] = result;
+      if (command === 'suspend' && state === 'deactivated') this.ended.add(version);
+      if (command === 'resume' && this.ended.has(version)) states[version - 1] = 'deactivated';
       if (command === 'confirm' || command === 'activate') this.released.add(version);
       if (command.startsWith('rotate')) this.isUrgent = command !== 'rotate';
       if (command === 'compromise' && state === 'active' && !states.includes('active')) this.isUrgent = true;

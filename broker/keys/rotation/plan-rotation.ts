@@ -8,6 +8,7 @@ import { lastmile } from '../../common/command-hint.ts';
 import { Failure } from '../../common/errors/failure.ts';
 import type { RotationRow } from '../../state/tables/rotation-rows.ts';
 import type { KeyCatalog } from '../key-catalog.ts';
+import { unsuspendedState } from '../key-state.ts';
 import { refusePoolKeyRotation } from '../new-key-request.ts';
 
 /** Default limit on waiting for workloads after the overlap. */
@@ -109,7 +110,7 @@ function overlapOf({ key, overlapMs }: RotationRequest, { catalog, terms }: Plan
   const shortest = publication?.maxAgeMs ?? 0;
   if (overlapMs === undefined) {
     // With no version to migrate from, no overlap is needed. A suspended one counts, because it may be resumed.
-    if (!versions.some(({ state }) => state === 'active' || state === 'suspended')) return 0;
+    if (!versions.some((one) => unsuspendedState(one) === 'active')) return 0;
     const usual = newest.purpose === 'sign' ? Math.max(OVERLAP_OF_SIGNATURES_MS, shortest) : 0;
     return rotation?.overlapMs ?? usual;
   }

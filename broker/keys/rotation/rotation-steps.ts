@@ -15,7 +15,7 @@ import type { SharedUses } from '../cluster/shared-uses.ts';
 import type { KeyConsumers } from '../consumers/key-consumers.ts';
 import type { KeyAdministration } from '../key-administration.ts';
 import { type KeyCatalog, type KeyVersion, settingsOf } from '../key-catalog.ts';
-import { isInService } from '../key-state.ts';
+import { isInService, unsuspendedState } from '../key-state.ts';
 import { type KeyLifecycle, TRANSITIONS, type Transition } from '../lifecycle/key-lifecycle.ts';
 import { newestOwn } from '../new-key-request.ts';
 import { requireCreatingRole } from '../new-object.ts';
@@ -167,7 +167,7 @@ export const ROTATION_STEPS: Record<
  */
 function requireUsable(next: KeyVersion | undefined): void {
   if (next === undefined) return;
-  if (isInService(next.state) || next.state === 'suspended') return;
+  if (isInService(unsuspendedState(next))) return;
   const end = lastmile`keys rotation roll-back ${next.name} --reason '…'`;
   const start = lastmile`keys rotate ${next.name} --reason '…'`;
   throw new Blocked({
@@ -225,14 +225,13 @@ export function followStates(
   options: RotationStepOptions,
 ): RotationRow | 'over' | undefined {
   const versions = options.catalog.versions(row.key);
-  const state = versions.find(({ version }) => version === row.version)?.state;
-  if (row.step === 'activate')
-    return state === 'active' || state === 'suspended' ? afterActivation(row, options) : undefined;
+  const next = versions.find(({ version }) => version === row.version);
+  if (next === undefined) return undefined;
+  const state = unsuspendedState(next);
+  if (row.step === 'activate') return state === 'active' ? afterActivation(row, options) : undefined;
   if (row.step !== 'deactivate') return undefined;
-  const isLeft = versions.some(
-    (one) => one.version < row.version && (one.state === 'active' || one.state === 'suspended'),
-  );
-  return state === 'deactivated' || (state === 'active' && !isLeft) ? 'over' : undefined;
+  const isLeft = versions.some((one) => one.version < row.version && unsuspendedState(one) === 'active');
+  return state === 'deactivated' || (next.state === 'active' && !isLeft) ? 'over' : undefined;
 }
 
 /** Creates the next version, or reuses one that an operator or an earlier attempt prepared. */

@@ -14,6 +14,7 @@ import { isFutureDated, pruningTime, type ScheduleClock } from '../../common/sch
 import type { Log } from '../../common/telemetry/log.ts';
 import { logAlarm } from '../../common/telemetry/log-alarm.ts';
 import { messageOf } from '../../common/unknown.ts';
+import { isInService, unsuspendedState } from '../../keys/key-state.ts';
 import type { Cluster } from '../../state/cluster/cluster.ts';
 import type { Freezes } from '../../state/freezes.ts';
 import type { CertificateStore, RevokedCertificate } from '../../state/tables/certificate-rows.ts';
@@ -120,8 +121,9 @@ export class Crl {
 
   /** True if the key will never issue again, so its certificates should be renewed. */
   get isEnding(): boolean {
-    if (this.signer !== undefined && isRolledBack(this.signer.version)) return false;
-    return !['pre-activation', 'active', 'suspended'].includes(this.signer?.version.state ?? '');
+    if (this.signer === undefined) return true;
+    if (isRolledBack(this.signer.version)) return false;
+    return !isInService(unsuspendedState(this.signer.version));
   }
 
   /** Signs a CRL if one is due. Never rejects. `isUrgent` skips the retry delay and the wait for the leader. */
@@ -153,7 +155,7 @@ export class Crl {
     const { signer } = this;
     if (signer === undefined || this.#keys.isCompromised(this.owner)) return this.#retiredKeyAlarm();
     const { issuer, version, profile } = signer;
-    if (this.isEnding && version.state !== 'deactivated') return this.#retiredKeyAlarm();
+    if (this.isEnding && unsuspendedState(version) !== 'deactivated') return this.#retiredKeyAlarm();
     if (version.state === 'pre-activation') return undefined;
     // An inactive version signs CRLs only until its last certificate expires.
     if (version.state !== 'active' && (await this.#lastExpiry(true)) < clock.now()) return undefined;

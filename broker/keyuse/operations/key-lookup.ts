@@ -127,6 +127,10 @@ export class KeyLookup {
     if (first === undefined) {
       throw new Refused(use, new Failure('REQUEST_INVALID', 'this key has no public key'));
     }
+    if (version.state === 'suspended' && request.passive !== true) {
+      const message = `${version.id} is suspended, so verifiers must not trust its public key`;
+      throw new Refused(use, new Failure('KEY_UNUSABLE', message));
+    }
     const newest = newestOwn(catalog.versions(version.name));
     const next =
       request.version === 0 && newest?.state === 'pre-activation'

@@ -46,6 +46,27 @@ describe('watching keys', () => {
     expect((await third).keys[1]!.versions[1]!.usedFrom).toBe('2030-01-02T03:04:05.000Z');
   });
 
+  it('gives verifiers the public key of a suspended version in no form until it is resumed', async () => {
+    await fixture.create('app/k', 'ES256');
+    const { lookup } = fixture.keyUse;
+    const ask = (passive: boolean) =>
+      lookup.publicKey(callerOf(), callFor(), { key: 'app/k', version: 1, passive });
+    const trust = async () => ({
+      isWatched: !(await news()).keys[0].versions[0].isWithdrawn,
+      keySet: (await lookup.keySet(callerOf(), callFor(), { key: 'app/k', version: 0 })).jwks.length,
+      pinned: await ask(false).then(
+        ({ keys }) => keys.length,
+        ({ reason }) => reason,
+      ),
+    });
+    await change('app/k', 1, 'suspended');
+    expect(await trust()).toEqual({ isWatched: false, keySet: 0, pinned: 'KEY_UNUSABLE' });
+    // A signer that has claimed the key must still find it.
+    expect((await ask(true)).keys).toHaveLength(1);
+    await change('app/k', 1, 'active');
+    expect(await trust()).toEqual({ isWatched: true, keySet: 1, pinned: 1 });
+  });
+
   it('reloading unchanged keys from the database does not change the cursor that clients use to watch for key changes', async () => {
     await fixture.create('app/k', 'ES256');
     const { cursor } = await news();

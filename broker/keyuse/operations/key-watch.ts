@@ -7,10 +7,9 @@ import { SerialWork } from '../../common/serial-work.ts';
 import type { Caller } from '../../identity/caller.ts';
 import { sha256Text } from '../../keys/algorithms.ts';
 import { everyObject, type KeyVersion, type PublishedKey, publishKey } from '../../keys/key-catalog.ts';
-import { isWithdrawn } from '../../keys/key-state.ts';
+import { isPublished, isWithdrawn } from '../../keys/key-state.ts';
 import { distinctPublicKeys } from '../../keys/public-keys.ts';
 import type { Rotation } from '../../keys/rotation/rotation-state.ts';
-import { isRetired } from '../../state/tables/key-rows.ts';
 import type { Call } from '../idempotency/call.ts';
 import { acceptsProblem } from '../request-validation.ts';
 import type { OperationParts, RecordAccess } from '../steps/operation.ts';
@@ -36,7 +35,7 @@ interface WatchedVersion {
   readonly version: KeyVersion;
   /** Empty for symmetric keys. */
   readonly publicKeys: readonly PublishedKey[];
-  /** True if the public keys must no longer be trusted. Only their `kid` is then sent. */
+  /** True if the public keys must not be trusted. Only their `kid` is then sent. */
   readonly isWithdrawn: boolean;
   /** The planned activation time (RFC 3339). Empty after pre-activation, or if none is planned. */
   readonly usedFrom: string;
@@ -251,7 +250,7 @@ export class KeyWatch {
       const watched = (version: KeyVersion): WatchedVersion => ({
         version,
         publicKeys: publishedKeysOf(version),
-        isWithdrawn: isWithdrawn(version.state) || isRetired(version),
+        isWithdrawn: !isPublished(version),
         usedFrom: this.#usedFrom(version),
       });
       const needs = policy().keyTerms(name)?.rotation.needs ?? '';
@@ -306,7 +305,7 @@ function encodedSizeOf(version: KeyVersion): number {
   let bytes = OVERHEAD_BYTES.version;
   for (const { jwk } of publishedKeysOf(version)) {
     bytes += OVERHEAD_BYTES.publicKey;
-    if (!isWithdrawn(version.state) && !isRetired(version)) bytes += JSON.stringify(jwk).length;
+    if (isPublished(version)) bytes += JSON.stringify(jwk).length;
   }
   encodedSizes.set(version, bytes);
   return bytes;

@@ -21,6 +21,7 @@ import { loggedGuesses } from '../../keyuse/enforcement/guess-counter.ts';
 import { readGuardEntries } from '../../keyuse/enforcement/open-enforcement.ts';
 import { decodeCharges } from '../../keyuse/enforcement/rate-limits/charges.ts';
 import { Replica } from '../../state/cluster/replica.ts';
+import { SUSPENDED_DEACTIVATED } from '../../state/encodings/state-mark.ts';
 import { parseKeyRow } from '../../state/freezes.ts';
 import type { StateStore } from '../../state/sqlite/database.ts';
 import { portOf } from '../../state/sqlite/port.ts';
@@ -78,6 +79,7 @@ const NO_GENERATION = Number.MAX_SAFE_INTEGER;
 /** The states other than `destroying` that can follow `destroy-scheduled`, directly or later. */
 const OUT_OF_USE_STATES: readonly string[] = [
   'deactivated',
+  SUSPENDED_DEACTIVATED,
   'compromised',
   'compromised-decrypts',
   'destroyed',

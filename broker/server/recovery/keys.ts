@@ -2,6 +2,7 @@
 
 import { ENCRYPTING } from '../../../policy/operations.ts';
 import type { Entry } from '../../audit/entry/entry-format.ts';
+import { SUSPENDED_DEACTIVATED } from '../../state/encodings/state-mark.ts';
 import type { DestructionRows } from '../../state/tables/destruction-rows.ts';
 import type { EncryptionRows } from '../../state/tables/encryption-rows.ts';
 import { isRolledBack, type KeyRows, type KeySettingsRow } from '../../state/tables/key-rows.ts';
@@ -20,6 +21,7 @@ const STATES: readonly string[] = [
   ROLLED_BACK,
   'suspended',
   'deactivated',
+  SUSPENDED_DEACTIVATED,
   'compromised-decrypts',
   'compromised',
   'destroy-scheduled',
@@ -27,7 +29,12 @@ const STATES: readonly string[] = [
   'destroyed',
 ];
 /** The states that an operator can reverse. */
-const REVERSIBLE_STATES: readonly string[] = [ROLLED_BACK, 'suspended', 'destroy-scheduled'];
+const REVERSIBLE_STATES: readonly string[] = [
+  ROLLED_BACK,
+  'suspended',
+  SUSPENDED_DEACTIVATED,
+  'destroy-scheduled',
+];
 
 /** Restores `state`, `verify`, `decrypt_only` and `raw_signing`, which every change's entry carries in `settings`. */
 export class KeySettingsReplay implements Replayer {
@@ -46,7 +53,7 @@ export class KeySettingsReplay implements Replayer {
   replayEntry(entry: Entry): void {
     if (entry.kind !== 'method' || entry.key === undefined) return;
     const stage = stageOf(entry);
-    const { state, version, begun, token, durable, rolledBack } = entry.detail ?? {};
+    const { state, version, begun, token, durable, rolledBack, deactivated } = entry.detail ?? {};
     // A restriction that could not be stored ends without `settings`, so its first entry still counts.
     if ((stage === 'made' && durable !== 'no') || stage === 'not-made') this.#begun.delete(begun);
     else if (stage === 'begun' && typeof version === 'number') {
@@ -56,7 +63,10 @@ export class KeySettingsReplay implements Replayer {
       if (entry.operation === 'Admin.DestroyKeyVersion' && token !== undefined)
         this.#begun.set(`${entry.key}#${version}`, { ...change, state: 'destroying' });
       else if (typeof state === 'string' && state !== 'destroying')
-        this.#begun.set(entry.leaf, { ...change, state: rolledBack === true ? ROLLED_BACK : state });
+        this.#begun.set(entry.leaf, {
+          ...change,
+          state: rolledBack === true ? ROLLED_BACK : storedState(state, deactivated),
+        });
     }
     if (stage !== 'made') return;
     const logged = readSettings(entry.key, entry.detail?.['settings']);
@@ -132,11 +142,18 @@ function strictest(row: KeySettingsRow, logged: KeySettingsRow): KeySettingsRow 
 
 function readSettings(name: string, value: unknown): KeySettingsRow | undefined {
   if (typeof value !== 'object' || value === null) return undefined;
-  const { version, state, verify, decryptOnly, rawSigning } = value as Partial<Record<string, unknown>>;
+  const { version, state, deactivated, verify, decryptOnly, rawSigning } = value as Partial<
+    Record<string, unknown>
+  >;
   if (typeof version !== 'number' || typeof state !== 'string' || typeof verify !== 'string')
     return undefined;
   if (typeof decryptOnly !== 'boolean' || typeof rawSigning !== 'boolean') return undefined;
-  return { name, version, state, verify, decryptOnly, rawSigning };
+  return { name, version, state: storedState(state, deactivated), verify, decryptOnly, rawSigning };
+}
+
+/** Entries show every suspension as `suspended`, and that of a deactivated version with `deactivated: true` too. */
+function storedState(state: string, deactivated: unknown): string {
+  return state === 'suspended' && deactivated === true ? SUSPENDED_DEACTIVATED : state;
 }
 
 /** Restores pauses and rollbacks, so that a stale state cannot activate a version that an operator held back. */

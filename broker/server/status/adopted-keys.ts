@@ -4,6 +4,7 @@ import { isPoolKeyName } from '../../../policy/names/pool-key-name.ts';
 import { type Alarm, alarm } from '../../common/alarms/alarm.ts';
 import { lastmileLine } from '../../common/command-hint.ts';
 import type { KeyCatalog, KeyVersion } from '../../keys/key-catalog.ts';
+import { unsuspendedState } from '../../keys/key-state.ts';
 import { abbreviateNames } from '../../keys/rotation/algorithm-switch.ts';
 import type { Rotations } from '../../keys/rotation/key-rotation.ts';
 import { isRetired } from '../../state/tables/key-rows.ts';
@@ -47,5 +48,5 @@ function lacksSuccessor(versions: readonly KeyVersion[]): boolean {
   const newest = versions.findLast(({ state }) => state !== 'pre-activation');
   if (newest?.provenance !== 'adopted') return false;
   if (newest.state !== 'deactivated' || isRetired(newest)) return false;
-  return !versions.some(({ state }) => state === 'active' || state === 'suspended');
+  return !versions.some((one) => unsuspendedState(one) === 'active');
 }

@@ -7,6 +7,7 @@ import { quorumsOf } from '../../../policy/decide/rule-quorum.ts';
 import type { LoadedPolicy } from '../../../policy/load/load.ts';
 import type { CapabilityWithTable } from '../sqlite/first-use-tables.ts';
 import { CountHistoryRows } from '../tables/count-history.ts';
+import { isSuspendedDeactivated } from '../tables/key-rows.ts';
 import type { CapabilityRow, RowWithTable, StoredData } from './row.ts';
 import { voidedTenantTerms } from './tenant-overlaps.ts';
 import { reopenedKeys } from './typed-keys.ts';
@@ -16,6 +17,16 @@ async function unguardedQuorums(data: StoredData): Promise<string[]> {
   if (policy?.governance !== undefined) return [];
   if (policy !== undefined && quorumsOf(policy).length === 0) return [];
   return ['lets one operator remove a quorum, because the policy has no `governance`'];
+}
+
+function suspendedDeactivated({ catalog }: StoredData): string[] {
+  return catalog
+    .all()
+    .filter(isSuspendedDeactivated)
+    .map(
+      ({ name, version }) =>
+        `cannot read the suspension of the deactivated version ${name}@${version}: resume it, or mark it compromised`,
+    );
 }
 
 const TABLE = {
@@ -48,6 +59,11 @@ const TABLE = {
     neededBy: 'no member',
     inPolicy: 'never',
     rollback: { effect: 'warns', uses: reopenedKeys },
+  },
+  'suspension of deactivated versions': {
+    neededBy: 'every member',
+    inPolicy: 'never',
+    rollback: { effect: 'blocks', uses: suspendedDeactivated },
   },
   'tenant overlaps': {
     neededBy: 'running members',

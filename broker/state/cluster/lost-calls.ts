@@ -6,6 +6,7 @@
  * snapshot that the member installs may be old, so every call must be safe in any later state of the cluster.
  */
 
+import { SUSPENDED_DEACTIVATED } from '../encodings/state-mark.ts';
 import type { StateStore } from '../sqlite/database.ts';
 import { AbsenceRows, type Losses } from '../tables/absence-rows.ts';
 import { ActivationRows } from '../tables/activation-rows.ts';
@@ -189,8 +190,9 @@ function isUndoneRestriction(own: StateStore, call: Call): boolean {
     return !new FreezeRows(own).all().some((row) => row.kind === kind && row.subject === subject);
   }
   if (isCallOf(call, KeyRows, 'restrict')) {
-    const [name, version] = call.parameters;
-    return new KeyRows(own).settings(name, version)?.state === 'active';
+    const [name, version, to] = call.parameters;
+    const resumed = to === SUSPENDED_DEACTIVATED ? 'deactivated' : 'active';
+    return new KeyRows(own).settings(name, version)?.state === resumed;
   }
   const serials = new SerialRows(own);
   if (isCallOf(call, SerialRows, 'putDrain')) return !serials.isDrained(call.parameters[0]);

@@ -1,7 +1,14 @@
 /** Stores the key catalog: key versions, and the token objects that hold them. */
 
 import { decodeSpecColumn, encodeExtraUsages } from '../encodings/extra-usages.ts';
-import { decodeStateTime, encodeStateTime, type StateMark, type StateTime } from '../encodings/state-mark.ts';
+import {
+  decodeState,
+  encodeState,
+  encodeStateTime,
+  type StateMark,
+  type StateTime,
+  SUSPENDED_DEACTIVATED,
+} from '../encodings/state-mark.ts';
 import type { StateStore } from '../sqlite/database.ts';
 import type { Port } from '../sqlite/port.ts';
 import { forgetAcceptedReads } from './accepted-read-rows.ts';
@@ -118,8 +125,7 @@ export class KeyRows {
       purpose: row.purpose,
       algorithms: row.algorithms.split(' '),
       ...decodeSpecColumn(row.spec),
-      state: row.state,
-      ...decodeStateTime(row.state, row.state_since),
+      ...decodeState(row.state, row.state_since),
       compromisedAt: row.compromised_at,
       createdAt: row.created_at,
       provenance: row.provenance,
@@ -229,7 +235,7 @@ export class KeyRows {
     const row = this.all(name).find((one) => one.version === version);
     if (row === undefined) return;
     this.#store.transaction(() => {
-      this.changeStates(name, [{ version, from: row.state, to: stateAfterRestriction(row, to) }], at);
+      this.changeStates(name, [{ version, from: encodeState(row), to: stateAfterRestriction(row, to) }], at);
       if (to.startsWith('compromised')) this.putCompromised(name, version, at);
     });
   }
@@ -364,27 +370,36 @@ export class KeyRows {
 const RESTRICTED_STATES: Readonly<Record<string, Readonly<Record<string, string>>>> = {
   suspended: { active: 'suspended' },
   deactivated: { active: 'deactivated' },
+  [SUSPENDED_DEACTIVATED]: {
+    deactivated: SUSPENDED_DEACTIVATED,
+    // The deactivation that the sender saw has lost a race with another member's suspension.
+    suspended: SUSPENDED_DEACTIVATED,
+    active: SUSPENDED_DEACTIVATED,
+  },
   'compromised-decrypts': {
     active: 'compromised-decrypts',
     deactivated: 'compromised-decrypts',
     // These states do not allow decryption, and a restriction must not enable it.
     suspended: 'compromised',
+    [SUSPENDED_DEACTIVATED]: 'compromised',
     'destroy-scheduled': 'compromised',
   },
   compromised: {
     'pre-activation': 'compromised',
     active: 'compromised',
     suspended: 'compromised',
+    [SUSPENDED_DEACTIVATED]: 'compromised',
     deactivated: 'compromised',
     'compromised-decrypts': 'compromised',
     'destroy-scheduled': 'compromised',
   },
 };
 
-/** The result never allows more than `from`, so a restriction is safe to apply late or twice. */
+/** Takes and returns stored states. The result never allows more than `row`, so a restriction is safe to apply late or twice. */
 export function stateAfterRestriction(row: MarkedState, wanted: string): string {
   if (wanted === 'suspended' && isRolledBack(row)) return wanted;
-  return RESTRICTED_STATES[wanted]?.[row.state] ?? row.state;
+  const stored = encodeState(row);
+  return RESTRICTED_STATES[wanted]?.[stored] ?? stored;
 }
 
 type MarkedState = Pick<KeyVersionRow, 'state' | 'stateMark'>;
@@ -394,9 +409,14 @@ export function isResumed({ state, stateMark }: MarkedState): boolean {
   return state === 'active' && stateMark === 'resumed';
 }
 
-/** Unlike other deactivated versions, a rolled-back one can be resumed or suspended. */
+/** Unlike other deactivated versions, a rolled-back one can become active again. */
 export function isRolledBack({ state, stateMark }: MarkedState): boolean {
   return state === 'deactivated' && stateMark === 'rolled-back';
+}
+
+/** True if the version was suspended while it was deactivated, so that it never becomes active again. */
+export function isSuspendedDeactivated(version: MarkedState): boolean {
+  return encodeState(version) === SUSPENDED_DEACTIVATED;
 }
 
 /** A retired version is deactivated, and its public key is no longer published. */

@@ -105,12 +105,17 @@ test('an export does not acknowledge the next version, so a rotation keeps waiti
   expect((await sign(key, 384)).status).toBe(200);
 });
 
-test('a version is exported while it is suspended or deactivated, but not once it is compromised', async () => {
+test('a version is exported while it is deactivated, but not while it is suspended or compromised', async () => {
   const key = 'openbao/states';
   await lastmile(`keys create ${key} --purpose sign --algorithm ES256`);
   const active = await exported(key, 1);
   expect(active.status).toBe(200);
-  for (const change of ['suspend', 'resume', 'deactivate']) {
+  await lastmile(`keys suspend ${key}@1 --reason test`);
+  expect(await exported(key, 1)).toMatchObject({
+    status: 400,
+    errors: [expect.stringContaining('suspended')],
+  });
+  for (const change of ['resume', 'deactivate']) {
     await lastmile(`keys ${change} ${key}@1 --reason test`);
     expect(await exported(key, 1), change).toEqual(active);
   }

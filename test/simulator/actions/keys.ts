@@ -68,7 +68,7 @@ export const RETIREMENT: Actions = {
 export const LIFECYCLE: Actions = {
   prepare: action(1, (turn) => turn.world.change(turn.host, `keys prepare ${pickKey(turn)}`)),
   activate: transition(1, 'activate', ['pre-activation']),
-  suspend: transition(1, 'suspend', ['active']),
+  suspend: transition(1, 'suspend', ['active', 'deactivated']),
 
   resume: action(2, async (turn) => {
     const { world, host } = turn;

@@ -1,4 +1,4 @@
-/** Checks 1 and 3 for a local verifier: its key set has the key of every valid JWT, and no compromised key. */
+/** Checks 1 and 3 for a local verifier: its key set has the key of every valid JWT, and no compromised or suspended key. */
 
 import type { Model } from './model.ts';
 import { hasSucceeded } from './outcome.ts';
@@ -10,14 +10,14 @@ export function checkKeySet(model: Model, host: string, kids: readonly string[],
   for (const { key, response, order } of signed) {
     const [header, claims] = response.jwt.split('.', 2).map(decode);
     const version = `${key}@${response.version}`;
-    const compromise = restrictions.stateOf(`compromise ${version}`);
+    const stateOf = (verb: string) => restrictions.stateOf(`${verb} ${version}`);
     if (kids.includes(header.kid)) {
-      if (compromise === 'confirmed') {
-        verdicts.violation('restriction-lost', `${host} has the compromised ${version} in its key set`);
+      for (const verb of ['compromise', 'suspend'].filter((one) => stateOf(one) === 'confirmed')) {
+        verdicts.violation('restriction-lost', `${host} has ${version} in its key set despite \`${verb}\``);
       }
       continue;
     }
-    if (compromise !== 'lifted' || restrictions.stateOf(`destroy ${version}`) !== 'lifted') continue;
+    if (['compromise', 'suspend', 'destroy'].some((verb) => stateOf(verb) !== 'lifted')) continue;
     if (claims.exp * 1000 <= model.now()) continue;
     const text = `${host} omits ${version} from its key set, but a JWT needs it`;
     if (order <= branchedAt) verdicts.excuse('changesAfterBackup');

@@ -152,7 +152,7 @@ export const CATALOGUE: Readonly<Record<string, Bug>> = {
     check: 3,
     harm: 'A compromise or deactivation in records that a failover lost is neither resent nor reported.',
     file: 'broker/state/cluster/lost-calls.ts',
-    find: "settings(name, version)?.state === 'active';",
+    find: 'settings(name, version)?.state === resumed;',
     replace: "settings(name, version)?.state !== 'suspended';",
     scenario: '3 mac zone-fails:0:219 repair',
   },

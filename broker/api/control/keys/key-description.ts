@@ -5,6 +5,7 @@ import { profileOf } from '../../../../hsm-adapters/profiles/token-profile.ts';
 import { recordedExcess } from '../../../../hsm-adapters/usages.ts';
 import type { Destructions } from '../../../keys/destruction/destructions.ts';
 import { type KeyVersion, publishKey } from '../../../keys/key-catalog.ts';
+import { isPublished } from '../../../keys/key-state.ts';
 import type { MinDecryptVersions } from '../../../keys/lifecycle/min-decrypt-versions.ts';
 import { distinctPublicKeys } from '../../../keys/public-keys.ts';
 import { replicasOf } from '../../../keys/replicas.ts';
@@ -95,7 +96,7 @@ export async function describeVersion(
       };
     }),
     publicKeys: publicKeys.length,
-    publishedAt: isRetired(version) ? '' : services.publishedAt(version.name),
+    publishedAt: isPublished(version) ? services.publishedAt(version.name) : '',
     destroyAt: destruction?.at ?? '',
     destroyPostponed: destruction?.postponed ?? '',
     destroyHeld: destroyAt.get(version.id)?.problem ?? '',

@@ -3,6 +3,7 @@
 import { requiredApprovalRules } from '../../../../policy/decide/rule-quorum.ts';
 import { Failure } from '../../../common/errors/failure.ts';
 import type { KeyAdministration } from '../../../keys/key-administration.ts';
+import { staysDeactivated } from '../../../keys/key-state.ts';
 import {
   type KeyLifecycle,
   stateAfter,
@@ -68,6 +69,7 @@ export function serveKeyLifecycle(
         requiredApprovalRules(services.policy(), 'Admin.RotateKey', key).length === 0;
       const before = services.catalog.find(key, version);
       const toBe = before === undefined ? TRANSITIONS[way].to : stateAfter(way, before);
+      const isDeactivated = transition === 'suspend' && before !== undefined && staysDeactivated(before);
       let wasActive = false;
       const replace = async (): Promise<void> => {
         if (!isReplaced) return;
@@ -80,7 +82,7 @@ export function serveKeyLifecycle(
       using waits = new DisposableStack();
       const { value, leafIndex } = await change(
         permission,
-        { version, state: toBe, why: truncateForAudit(reason) },
+        { version, state: toBe, ...(isDeactivated && { deactivated: true }), why: truncateForAudit(reason) },
         (note) =>
           versionWithKeyApproval(
             services,

@@ -41,22 +41,17 @@ const STATE_COMMANDS: Readonly<Record<string, StateCommand>> = {
   suspend: {
     method: 'SuspendKeyVersion',
     description:
-      'Temporarily disable a key version. A CA version still signs its CRL while another version is active; freeze the key to stop that.',
+      'Temporarily disable an active or deactivated key version, and remove it from every key set. A CA version still signs its CRL while another version is active; freeze the key to stop that.',
     example: `payments/jwt@2 --reason 'ticket 4711'`,
     outcome: (id) =>
-      `${id} is suspended; to enable it again, run ${lastmile`keys resume ${id} --reason '…'`}`,
+      `${id} is suspended, and no key set lists it; to undo that, run ${lastmile`keys resume ${id} --reason '…'`}`,
   },
   resume: {
     method: 'ResumeKeyVersion',
     description:
-      'Resume a suspended or rolled-back key version, or cancel its retirement or scheduled destruction.',
+      'Resume a suspended or rolled-back key version, or cancel its retirement or scheduled destruction. A version that was deactivated stays so.',
     example: `payments/jwt@2 --reason 'ticket 4711: nothing found'`,
-    outcome: (id, stillDecrypts, state) =>
-      stillDecrypts
-        ? `${id} can decrypt its existing ciphertexts again`
-        : /^(deactivated|compromised)/.test(state)
-          ? `${id} will not be destroyed, and remains ${printable(state)}${state.startsWith('deactivated') ? ', not retired' : ''}`
-          : `${id} is resumed`,
+    outcome: resumedText,
     stillDecrypt: 'allow a compromised version to decrypt its existing ciphertexts, and nothing else',
   },
   deactivate: {
@@ -76,6 +71,14 @@ const STATE_COMMANDS: Readonly<Record<string, StateCommand>> = {
       `${id} ${stillDecrypts ? 'can only decrypt its existing ciphertexts' : 'is permanently disabled'}`,
   },
 };
+
+function resumedText(id: string, stillDecrypts: boolean, state: string): string {
+  if (stillDecrypts) return `${id} can decrypt its existing ciphertexts again`;
+  if (state.startsWith('compromised')) return `${id} will not be destroyed, and remains ${printable(state)}`;
+  if (state.startsWith('deactivated'))
+    return `${id} is resumed as ${printable(state)}; it can only verify and decrypt`;
+  return `${id} is resumed`;
+}
 
 const SINCE = {
   '--since <time>':

@@ -19,7 +19,7 @@ export function bySpkiHash(publicKey: KeyObject): ListedKey {
   return { keyId: createHash('sha256').update(key).digest('base64url'), key };
 }
 
-/** The broker sends no JWK of a compromised or destroyed version. */
+/** The broker sends no JWK of a version that verifiers must not trust. */
 export function keysOf({ jwks }: WatchedVersion): ListedKey[] {
   return jwks.flatMap((jwk) => {
     const listed = bySpkiHash(createPublicKey({ key: jwk, format: 'jwk' }));

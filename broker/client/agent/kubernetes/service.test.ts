@@ -29,7 +29,7 @@ const version = (number: number, state: string, algorithm = 'ES256') => ({
   state,
   algorithms: [algorithm],
   kids: [`kid-${number}`],
-  jwks: state === 'compromised' ? [] : [{ ...JWK, kid: `kid-${number}` }],
+  jwks: ['compromised', 'suspended'].includes(state) ? [] : [{ ...JWK, kid: `kid-${number}` }],
 });
 
 async function start(methods: object = {}, args: string[] = []) {
@@ -117,11 +117,11 @@ describe('KMS', () => {
 });
 
 describe('the service account token signer', () => {
-  test('FetchKeys lists upcoming, active and earlier key versions, except compromised ones and unsupported algorithms', async () => {
+  test('FetchKeys lists upcoming, active and earlier key versions, except compromised and suspended ones and unsupported algorithms', async () => {
     const { kids, publish } = await start();
     const states = ['compromised', 'deactivated', 'suspended', 'active', 'pre-activation'];
     publish([...states.map((state, at) => version(at + 1, state)), version(6, 'pre-activation', 'Ed25519')]);
-    expect(await kids()).toEqual(['kid-2', 'kid-3', 'kid-4', 'kid-5']);
+    expect(await kids()).toEqual(['kid-2', 'kid-4', 'kid-5']);
   });
 
   test('publishes a placeholder public key and stops signing when the only key version is compromised', async () => {

@@ -65,7 +65,7 @@ export async function matches(
   if (paired.length > 0) throw new UsageError(`\`${user}\` names none of this workload's keys in ${file}`);
   const version = ['version', ...settings.list('key-version')].join(' ');
   throw new UsageError(
-    `${file} matches no ${version} of ${settings.text('key') ?? "this workload's keys"}: it is for another key, or for a compromised or destroyed version`,
+    `${file} matches no ${version} of ${settings.text('key') ?? "this workload's keys"}: it is for another key, or for a suspended, compromised or destroyed version`,
   );
 }
 

@@ -27,7 +27,7 @@ const TYPES = {
   ES256K: 'ecdsa-secp256k1',
 } satisfies Record<Algorithm, string>;
 /** The states in which a version's public key is still, or already, trusted. */
-const LISTED_STATES = ['pre-activation', 'active', 'suspended', 'deactivated'];
+const LISTED_STATES = ['pre-activation', 'active', 'deactivated'];
 
 export function listedVersions({ purpose, versions }: WatchedKey): readonly WatchedVersion[] {
   const isRetired = ({ state, jwks }: WatchedVersion): boolean =>

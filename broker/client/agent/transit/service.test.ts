@@ -168,7 +168,7 @@ describe('Vault Transit request translation', () => {
     expect(log).toEqual([expect.stringContaining('approval a1 at https://pages/#a1')]);
   });
 
-  it('GET keys/NAME omits compromised key versions, and reports the newest active one as latest_version', async () => {
+  it('GET keys/NAME omits compromised and suspended key versions, and reports the newest active one as latest_version', async () => {
     const { publicKey } = generateKeyPairSync('ed25519');
     const jwk = publicKey.export({ format: 'jwk' });
     const versions = ['compromised', 'active', 'active', 'suspended', 'pre-activation'].map(
@@ -186,7 +186,7 @@ describe('Vault Transit request translation', () => {
     });
     const { data } = await send('keys/ed', '', 'GET');
     expect(data).toMatchObject({ type: 'ed25519', latest_version: 3, supports_signing: true });
-    expect(Object.keys(data.keys)).toEqual(['2', '3', '4', '5']);
+    expect(Object.keys(data.keys)).toEqual(['2', '3', '5']);
     expect(data.keys[3]!.public_key).toBe(
       publicKey.export({ type: 'spki', format: 'der' }).subarray(-32).toString('base64'),
     );

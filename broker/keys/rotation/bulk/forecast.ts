@@ -9,6 +9,7 @@ import type { PlanRow } from '../../../state/tables/plan-rows.ts';
 import { isSupersedable, type RotationRow } from '../../../state/tables/rotation-rows.ts';
 import { problemText } from '../../blockers/blocker.ts';
 import type { KeyVersion } from '../../key-catalog.ts';
+import { unsuspendedState } from '../../key-state.ts';
 import { newestOwn } from '../../new-key-request.ts';
 import { earliestUse } from '../../provenance.ts';
 import { mayServe, replicasOf } from '../../replicas.ts';
@@ -136,12 +137,9 @@ function* forecastKey(
   // If the active version is affected, its line also covers the next version.
   const isNextListed = inUse === undefined || isAffected(inUse) === false;
   for (const version of catalog.versions(key)) {
-    const { state } = version;
+    const state = unsuspendedState(version);
     const answer =
-      (state === 'active' ||
-        state === 'suspended' ||
-        isRolledBack(version) ||
-        (state === 'pre-activation' && isNextListed)) &&
+      (state === 'active' || isRolledBack(version) || (state === 'pre-activation' && isNextListed)) &&
       isAffected(version);
     if (answer === false) continue;
     const why = exclusionReason(version, answer === true);
