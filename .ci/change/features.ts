@@ -75,7 +75,9 @@ export const FEATURES: Readonly<Record<string, Feature>> = {
       ...words('broker/incident/ broker/cli/investigation/'),
       ...commands('incident findings/ freeze unfreeze'),
     ],
-    topics: words('incident freeze containment conclusions key-compromise runbooks stolen-files'),
+    topics: words(
+      'incident freeze containment conclusions key-compromise runbooks stolen-files stolen-data-keys',
+    ),
   },
   console: { sources: ['broker/cli/console/', ...commands('console')], topics: ['console'] },
   'state and clusters': {

@@ -7,6 +7,7 @@ import { operationsReturning, PURPOSE_OF } from '../../policy/operations.ts';
 import { ciphertextRejected, Failure } from '../common/errors/failure.ts';
 import type { Caller } from '../identity/caller.ts';
 import { actsFor } from '../identity/caller-facts.ts';
+import { checkDataKeyRewrap, needsNewDataKey } from '../keys/exposed-versions.ts';
 import type { KeyCatalog, KeyVersion } from '../keys/key-catalog.ts';
 import { isCompromised, type KeyState, STATE_USES } from '../keys/key-state.ts';
 import { isImported } from '../keys/provenance.ts';
@@ -135,6 +136,16 @@ export function checkKeyState(
   return new JustCompromised('BUSY', 'the key has just been marked as compromised');
 }
 
+/** Returns an error if the use would carry a data key that a thief may know into another ciphertext. */
+export function checkKeptDataKey(
+  { keepsDataKey, opened, version }: VersionedUse,
+  catalog: Pick<KeyCatalog, 'versions' | 'compromised'>,
+): Failure | undefined {
+  const source = opened ?? version;
+  if (keepsDataKey !== true || source === undefined) return undefined;
+  return checkDataKeyRewrap(catalog, source);
+}
+
 /** A caller that named no version can retry and get the successor, unless its request is bound to this version. */
 function versionLost(
   permitted: VersionedUse,
@@ -250,5 +261,10 @@ export function permitReEncryption(catalog: KeyCatalog, opening: KeyPermitted): 
   const use = { ...opening, opened: opening.version };
   const version = catalog.find(key, 0);
   if (version === undefined) throw new Refused(use, noActiveVersion(key, catalog), decision);
+  // Without a label, any encrypted value of 32 bytes passes for an envelope's data key.
+  if (opening.keepsDataKey === true && opening.version.spec.type === 'rsa' && version.spec.type === 'aes') {
+    const why = 'the key has changed from RSA to AES, and a rewrap cannot give the data key its label';
+    throw new Refused(use, needsNewDataKey(key, why), decision);
+  }
   return { ...use, version, jose: resolveKeyAlgorithm({ ...use, algorithm: '' }, version, decision) };
 }

@@ -36,12 +36,14 @@ export interface Intent extends Pick<DecisionInputs, 'encryption' | 'isRawMigrat
   readonly isContentCurrent?: ((permitted: Permitted) => boolean) | undefined;
   /** True if the broker built the content to certify the version's own public key, which a prepared version may sign. */
   readonly isSelfCertification?: boolean | undefined;
+  /** True for a re-encryption whose result wraps the same data key as its input. */
+  readonly keepsDataKey?: boolean | undefined;
 }
 
 export interface Use
   extends Pick<
     Intent,
-    'operation' | 'recordedAs' | 'isContentCurrent' | 'expiresAt' | 'isSelfCertification'
+    'operation' | 'recordedAs' | 'isContentCurrent' | 'expiresAt' | 'isSelfCertification' | 'keepsDataKey'
   > {
   /** The time that expiring content was built for, in Unix milliseconds. A retry keeps that of its first try. */
   readonly datedAt?: number | undefined;

@@ -38,6 +38,8 @@ export const CAUSES = {
   // Keys and tokens.
   'key-state': "The state of the key's versions does not allow this.",
   'key-exhausted': 'The key version may encrypt no more data.',
+  'data-key-exposed':
+    'A rewrap would keep a data key that a thief may know, or move one from RSA to AES without its label.',
   'key-pool': 'The pool has no unused key, or the workload does not hold the claim that the request needs.',
   'rotation-waiting': 'The rotation waits for clients, a confirmation or an approval.',
   'object-unsuitable':

@@ -402,3 +402,46 @@ describe.each(CASES)('%s, while it waits for %s,', (_, wait, row) => {
     });
   }
 });
+
+describe("the rewrap of a data key, after a theft of one of its key's versions,", () => {
+  const row = {
+    method: 'ReEncrypt',
+    operation: 're-encrypt',
+    ...AES,
+    request: async () => ({ ...(await encrypted()), dataKey: true }),
+  } as const;
+
+  /** The request's own version stays active, so no check of its state refuses it. */
+  async function reportTheft(): Promise<void> {
+    const next = await broker.administration.prepareNext(key, []);
+    await broker.catalog.restrict(next, 'compromised');
+  }
+
+  it('asks no approver', async () => {
+    const request = await prepare(row, QUORUM);
+    await reportTheft();
+    expect(await outcomeOf('ReEncrypt', request)).toBe('KEY_UNUSABLE');
+  });
+
+  it('is refused if it already waits for approvers', async () => {
+    const request = await prepare(row, QUORUM);
+    const id = await openApproval('ReEncrypt', request);
+    WAITS.approvers(() => broker.approve(id).then(reportTheft));
+    expect(await outcomeOf('ReEncrypt', { ...request, waitForApproval: true })).toBe('KEY_UNUSABLE');
+  });
+
+  it('spends no budget if it already holds a reservation', async () => {
+    const request = await prepare(row, limitOf(1));
+    WAITS['a token'](reportTheft);
+    expect(await outcomeOf('ReEncrypt', request)).toBe('KEY_UNUSABLE');
+    expect(await outcomeOf('ReEncrypt', { ...request, discard: true })).toBe('released');
+  });
+
+  it('gets no cached result, which a retry gets before the theft with or without `data_key`', async () => {
+    const request = { ...(await prepare(row, limitOf(1))), requestId: Buffer.alloc(16, 7) };
+    const { ciphertext } = await send('ReEncrypt', request);
+    expect(await send('ReEncrypt', { ...request, dataKey: false })).toMatchObject({ ciphertext });
+    await reportTheft();
+    expect(await outcomeOf('ReEncrypt', request)).toBe('KEY_UNUSABLE');
+  });
+});

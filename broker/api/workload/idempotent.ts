@@ -12,8 +12,8 @@ import { hasRuleFor } from '../../keyuse/key-checks.ts';
 import { canonicalEncoder } from '../../proto/canonical.ts';
 import { GENERATES_SECRET } from '../../proto/generated-secrets.ts';
 
-/** Fields left out of the request digest, because they do not affect the operation. */
-const EXCLUDED_FIELDS = ['requestId', 'waitForApproval', 'toolIsDefault'] as const;
+/** Fields left out of the request digest, because they do not affect the result. */
+const EXCLUDED_FIELDS = ['requestId', 'waitForApproval', 'toolIsDefault', 'dataKey'] as const;
 
 /** The methods that carry no plaintext or MAC input in either direction. Any other method counts as secret. */
 const PUBLIC_METHODS: ReadonlySet<string> = new Set([

@@ -38,6 +38,7 @@ export const CAUSE_HINTS: Readonly<Record<Cause, string>> = {
 
   'key-state': `an operator can see the state of each version with ${lastmile`keys show KEY`}`,
   'key-exhausted': `an operator must run ${lastmile`keys rotate KEY --reason '…'`}`,
+  'data-key-exposed': `replace the data key; after a theft, ${lastmile`keys outstanding KEY@VERSION`} shows an operator the steps before and after that`,
   'key-pool': `sign only with a version that this workload has claimed; an operator can see the pool with ${commandName('keys pool list')}, and add keys with ${commandName('keys pool fill')}`,
   'rotation-waiting': `${lastmile`keys rotation show KEY`} shows an operator what the rotation waits for`,
   'object-unsuitable': `an operator can list the token's objects with ${commandName('inventory')}; docs/guides/import-keys.md says which objects Lastmile accepts`,

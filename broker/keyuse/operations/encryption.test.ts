@@ -367,6 +367,104 @@ describe('re-encryption', () => {
     expect(await failureOf(decrypt(done.ciphertext))).toMatchObject(REJECTED);
   });
 
+  it('moves a value from RSA to AES, but not a data key, which would lack its label', async () => {
+    await fixture.create('app/box', 'RSA-OAEP-256');
+    const { ciphertext } = await encrypt();
+    const aes = await fixture.create('app/other', 'A256GCM');
+    const { find } = fixture.catalog;
+    vi.spyOn(fixture.catalog, 'find').mockImplementation((name, version) =>
+      version === 0 ? aes : find.call(fixture.catalog, name, version),
+    );
+    const request = { key: 'app/box', ciphertext, associatedData: NONE, dataKey: true };
+    expect(
+      await failureOf(fixture.keyUse.encryption.reEncrypt(callerOf(), callFor(), request)),
+    ).toMatchObject({
+      reason: 'KEY_UNUSABLE',
+      metadata: { cause: 'data-key-exposed' },
+    });
+    expect(count('decrypt')).toBe(0);
+    expect(parseCiphertext((await reEncrypt(ciphertext)).ciphertext)?.algorithm).toBe('A256GCM');
+  });
+
+  describe('of a data key after a theft', () => {
+    const EXPOSED = { reason: 'KEY_UNUSABLE', metadata: { cause: 'data-key-exposed' } };
+    const LABEL = Buffer.from('lastmile-envelope-v4\0');
+    const send = (ciphertext: Uint8Array, associatedData: Uint8Array, more = {}) =>
+      fixture.keyUse.encryption.reEncrypt(callerOf(), callFor(), {
+        key: 'app/box',
+        ciphertext,
+        associatedData,
+        ...more,
+      });
+    const wrap = async (label: Uint8Array = LABEL) => (await encrypt('app/box', label)).ciphertext;
+
+    /** Ends in a later millisecond than the report, as generating a key on a real token does. */
+    async function compromise(version: number, key = 'app/box'): Promise<void> {
+      const stolen = fixture.catalog.find(key, version)!;
+      const { compromisedAt } = await fixture.catalog.restrict(stolen, 'compromised-decrypts');
+      await vi.waitUntil(() => Date.now() > Date.parse(compromisedAt), { interval: 1 });
+    }
+
+    it.each([
+      ['the label of version 1', 'A256GCM', 'lastmile-envelope-v1\0row 7', {}],
+      ['the label of version 2', 'A256GCM', 'lastmile-envelope-v2\0', {}],
+      ['the label of version 4', 'A256GCM', 'lastmile-envelope-v4\0', {}],
+      ['a new context', 'A256GCM', LABEL, { addEncryptionContext: true, encryptionContext: { a: 'b' } }],
+      ['`data_key` under AES', 'A256GCM', '', { dataKey: true }],
+      ['`data_key` under RSA', 'RSA-OAEP-256', '', { dataKey: true }],
+    ])('is refused before any token call, with %s', async (_, algorithm, text, more) => {
+      await fixture.create('app/box', algorithm);
+      const label = Buffer.from(text);
+      const wrapped = await wrap(label);
+      await rotate();
+      await compromise(1);
+      fixture.forgetWhatWas();
+      const refusal = await failureOf(send(wrapped, label, more));
+      expect(refusal).toMatchObject({ ...EXPOSED, performed: 'no' });
+      expect(refusal.message).toContain('`lastmile re-encrypt DIRECTORY --key app/box --new-data-key`');
+      expect(count('decrypt')).toBe(0);
+      expect(await send(wrapped, label, { ...more, discard: true })).toMatchObject({ ciphertext: NONE });
+    });
+
+    it('is refused from every version that existed at the report, and from no later one', async () => {
+      await fixture.create('app/box', 'A256GCM');
+      const other = await wrap(NONE);
+      const copies = [await wrap()];
+      for (const version of [2, 3]) {
+        await rotate();
+        copies.push((await send(copies[version - 2], LABEL)).ciphertext);
+      }
+      await compromise(2);
+      await rotate();
+      for (const copy of copies) expect(await failureOf(send(copy, LABEL))).toMatchObject(EXPOSED);
+      expect(await send(other, NONE)).toMatchObject({ version: 4 });
+      const fresh = await wrap();
+      await rotate();
+      expect(await send(fresh, LABEL)).toMatchObject({ version: 5 });
+      // Ending `--still-decrypt` is no new theft, and destroying the stolen version does not make the thief forget.
+      await fixture.catalog.restrict(fixture.catalog.find('app/box', 2)!, 'compromised');
+      await fixture.catalog.changeStates([fixture.catalog.find('app/box', 2)!], 'destroyed');
+      expect(await send(fresh, LABEL)).toMatchObject({ version: 5 });
+      expect(await failureOf(send(copies[2], LABEL))).toMatchObject(EXPOSED);
+    });
+
+    it('is refused if the theft is reported between decryption and encryption', async () => {
+      await fixture.create('app/box', 'A256GCM');
+      await rotate();
+      const wrapped = await wrap();
+      onceOpened(() => compromise(1).then(rotate));
+      expect(await failureOf(send(wrapped, LABEL))).toMatchObject(EXPOSED);
+    });
+
+    it('is refused if the key pair is compromised under another name', async () => {
+      const { objects } = await fixture.create('app/box', 'RSA-OAEP-256');
+      const wrapped = await wrap(NONE);
+      await rotate();
+      fixture.catalog.compromised.note(objects, new Date().toISOString());
+      expect(await failureOf(send(wrapped, NONE, { dataKey: true }))).toMatchObject(EXPOSED);
+    });
+  });
+
   it('encrypts with the new key version if the key rotates between decryption and encryption', async () => {
     await fixture.create('app/box', 'A256GCM');
     const { ciphertext } = await encrypt();

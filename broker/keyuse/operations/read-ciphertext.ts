@@ -30,6 +30,7 @@ import { type Intent, type KeyPermitted, Refused, type Use } from '../use.ts';
 
 const HAS_RAW_FORM = { A256GCM: true, 'RSA-OAEP-256': true } satisfies Record<EncryptionAlgorithm, boolean>;
 
+/** Starts an envelope, and also the label with which its data key is wrapped. */
 const ENVELOPE_PREFIX = Buffer.from('lastmile-envelope-v');
 
 interface RawParameters {
@@ -45,6 +46,8 @@ export interface DecryptRequest {
   readonly addEncryptionContext?: boolean;
   /** For re-encryption: the caller has replaced `ciphertext` itself, and wants no new one. */
   readonly discard?: boolean;
+  /** For re-encryption: `ciphertext` is a wrapped data key, whether or not it has a label. */
+  readonly dataKey?: boolean;
   /** Without `raw`, the output of Encrypt or GenerateDataKey, which names its algorithm and key version. */
   readonly ciphertext: Uint8Array;
   readonly associatedData: Uint8Array;
@@ -95,6 +98,7 @@ export function readCiphertext(
   const intent = withContext(call, request, {
     operation,
     ...(addsContext && { addsContext }),
+    keepsDataKey: keepsDataKey(request, operation),
     request: { key, algorithm: parsed?.algorithm ?? '', version: parsed?.version ?? 0 },
     content: 'ciphertext',
     bytes: ciphertext.length,
@@ -129,9 +133,18 @@ export function readCiphertext(
   return { intent, problem: () => decryptionProblem(request, addsContext, hint), version, check };
 }
 
+function keepsDataKey(request: DecryptRequest, operation: 'decrypt' | 're-encrypt'): boolean {
+  if (operation !== 're-encrypt' || request.discard === true) return false;
+  return request.dataKey === true || hasEnvelopePrefix(request.associatedData);
+}
+
+function hasEnvelopePrefix(bytes: Uint8Array): boolean {
+  return ENVELOPE_PREFIX.equals(bytes.subarray(0, ENVELOPE_PREFIX.length));
+}
+
 /** Names an envelope or text as such, or returns ''. It reveals nothing, because it depends on no key. */
 function formatHint(ciphertext: Uint8Array, operation: 'decrypt' | 're-encrypt'): string {
-  if (!ENVELOPE_PREFIX.equals(ciphertext.subarray(0, ENVELOPE_PREFIX.length))) {
+  if (!hasEnvelopePrefix(ciphertext)) {
     return isSurelyText(ciphertext)
       ? ' (it is text, such as hex or base64: decode it, and send the bytes)'
       : '';
@@ -184,6 +197,7 @@ function readRaw(
   const intent = withContext(call, request, {
     operation: operation === 'decrypt' ? 'decrypt-raw' : operation,
     isRawMigration: operation === 're-encrypt',
+    keepsDataKey: keepsDataKey(request, operation),
     request: { key, algorithm: isSupported ? raw.algorithm : '', version: raw.version },
     content: 'ciphertext',
     bytes: record.length,

@@ -18,6 +18,7 @@ export function beginUse({ clock }: StepParts, from: Caller, call: Call, intent:
     recordedAs,
     isContentCurrent,
     isSelfCertification: intent.isSelfCertification,
+    keepsDataKey: intent.keepsDataKey,
     expiresAt,
     datedAt: expiresAt === undefined ? undefined : (call.request?.at ?? clock.now()),
     key: request.key,

@@ -7,6 +7,7 @@ import { NO_SUCH_KEY } from '../../../policy/replay/explain.ts';
 import { ciphertextRejected, denied } from '../../common/errors/failure.ts';
 import type { KeyVersion } from '../../keys/key-catalog.ts';
 import {
+  checkKeptDataKey,
   hasRuleFor,
   isDecrypting,
   isInGrace,
@@ -70,6 +71,8 @@ export function permit(
   if (jose === undefined) return undefined;
   const algorithm = isDecrypting(use) ? use.algorithm : jose;
   const permitted = { ...use, algorithm, decision, version, jose };
+  const exposed = checkKeptDataKey(permitted, catalog);
+  if (exposed !== undefined) onRefusal(new Refused(use, exposed, decision));
   const whyNotRaw = rawSigningRefusal(parts, permitted);
   if (whyNotRaw !== undefined) onRefusal(new Refused(use, denied(), decision, {}, whyNotRaw));
   // Signature verification uses no token, so region restrictions do not apply.

@@ -8,7 +8,7 @@ import { denied, Failure } from '../../common/errors/failure.ts';
 import { staleReplicaFailure } from '../../state/cluster/freshness.ts';
 import type { UseReservation } from '../enforcement/reservation.ts';
 import type { Call } from '../idempotency/call.ts';
-import { checkKeyState, keyFrozen, type UseStage } from '../key-checks.ts';
+import { checkKeptDataKey, checkKeyState, keyFrozen, type UseStage } from '../key-checks.ts';
 import type { Permitted, Use, VersionedUse } from '../use.ts';
 import { decisionIfFresh, evaluate } from './decide.ts';
 import type { StepParts } from './parts.ts';
@@ -64,6 +64,7 @@ function checkRequest(parts: StepParts, use: Use): Failure | undefined {
 function checkVersion(parts: StepParts, use: VersionedUse, stage: UseStage): Failure | undefined {
   const { catalog, minDecrypt, policy } = parts;
   return (
+    checkKeptDataKey(use, catalog) ??
     checkKeyState(use, catalog, stage, policy()) ??
     minDecrypt.rejectionReason(use.version) ??
     minDecrypt.rejectionReason(use.opened) ??

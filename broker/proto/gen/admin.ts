@@ -90,6 +90,7 @@ import type { ExplainPolicyResponse as _lastmile_v1_ExplainPolicyResponse, Expla
 import type { ExplainedRefusal as _lastmile_v1_ExplainedRefusal, ExplainedRefusal__Output as _lastmile_v1_ExplainedRefusal__Output } from './lastmile/v1/ExplainedRefusal.ts';
 import type { ExportRequest as _lastmile_v1_ExportRequest, ExportRequest__Output as _lastmile_v1_ExportRequest__Output } from './lastmile/v1/ExportRequest.ts';
 import type { ExportResponse as _lastmile_v1_ExportResponse, ExportResponse__Output as _lastmile_v1_ExportResponse__Output } from './lastmile/v1/ExportResponse.ts';
+import type { ExposedVersion as _lastmile_v1_ExposedVersion, ExposedVersion__Output as _lastmile_v1_ExposedVersion__Output } from './lastmile/v1/ExposedVersion.ts';
 import type { FinalVersionTotals as _lastmile_v1_FinalVersionTotals, FinalVersionTotals__Output as _lastmile_v1_FinalVersionTotals__Output } from './lastmile/v1/FinalVersionTotals.ts';
 import type { FormerMemberLog as _lastmile_v1_FormerMemberLog, FormerMemberLog__Output as _lastmile_v1_FormerMemberLog__Output } from './lastmile/v1/FormerMemberLog.ts';
 import type { FreezeRecord as _lastmile_v1_FreezeRecord, FreezeRecord__Output as _lastmile_v1_FreezeRecord__Output } from './lastmile/v1/FreezeRecord.ts';
@@ -275,6 +276,7 @@ import type { TailResponse as _lastmile_v1_TailResponse, TailResponse__Output as
 import type { TakeOffReplicasRequest as _lastmile_v1_TakeOffReplicasRequest, TakeOffReplicasRequest__Output as _lastmile_v1_TakeOffReplicasRequest__Output } from './lastmile/v1/TakeOffReplicasRequest.ts';
 import type { TakeOffReplicasResponse as _lastmile_v1_TakeOffReplicasResponse, TakeOffReplicasResponse__Output as _lastmile_v1_TakeOffReplicasResponse__Output } from './lastmile/v1/TakeOffReplicasResponse.ts';
 import type { TenantRecord as _lastmile_v1_TenantRecord, TenantRecord__Output as _lastmile_v1_TenantRecord__Output } from './lastmile/v1/TenantRecord.ts';
+import type { TheftRecovery as _lastmile_v1_TheftRecovery, TheftRecovery__Output as _lastmile_v1_TheftRecovery__Output } from './lastmile/v1/TheftRecovery.ts';
 import type { TokenCertificate as _lastmile_v1_TokenCertificate, TokenCertificate__Output as _lastmile_v1_TokenCertificate__Output } from './lastmile/v1/TokenCertificate.ts';
 import type { TokenChange as _lastmile_v1_TokenChange, TokenChange__Output as _lastmile_v1_TokenChange__Output } from './lastmile/v1/TokenChange.ts';
 import type { TokenObject as _lastmile_v1_TokenObject, TokenObject__Output as _lastmile_v1_TokenObject__Output } from './lastmile/v1/TokenObject.ts';
@@ -395,6 +397,7 @@ export interface ProtoGrpcType {
       ExplainedRefusal: MessageTypeDefinition<_lastmile_v1_ExplainedRefusal, _lastmile_v1_ExplainedRefusal__Output>
       ExportRequest: MessageTypeDefinition<_lastmile_v1_ExportRequest, _lastmile_v1_ExportRequest__Output>
       ExportResponse: MessageTypeDefinition<_lastmile_v1_ExportResponse, _lastmile_v1_ExportResponse__Output>
+      ExposedVersion: MessageTypeDefinition<_lastmile_v1_ExposedVersion, _lastmile_v1_ExposedVersion__Output>
       FinalVersionTotals: MessageTypeDefinition<_lastmile_v1_FinalVersionTotals, _lastmile_v1_FinalVersionTotals__Output>
       FormerMemberLog: MessageTypeDefinition<_lastmile_v1_FormerMemberLog, _lastmile_v1_FormerMemberLog__Output>
       FreezeRecord: MessageTypeDefinition<_lastmile_v1_FreezeRecord, _lastmile_v1_FreezeRecord__Output>
@@ -580,6 +583,7 @@ export interface ProtoGrpcType {
       TakeOffReplicasRequest: MessageTypeDefinition<_lastmile_v1_TakeOffReplicasRequest, _lastmile_v1_TakeOffReplicasRequest__Output>
       TakeOffReplicasResponse: MessageTypeDefinition<_lastmile_v1_TakeOffReplicasResponse, _lastmile_v1_TakeOffReplicasResponse__Output>
       TenantRecord: MessageTypeDefinition<_lastmile_v1_TenantRecord, _lastmile_v1_TenantRecord__Output>
+      TheftRecovery: MessageTypeDefinition<_lastmile_v1_TheftRecovery, _lastmile_v1_TheftRecovery__Output>
       TokenCertificate: MessageTypeDefinition<_lastmile_v1_TokenCertificate, _lastmile_v1_TokenCertificate__Output>
       TokenChange: MessageTypeDefinition<_lastmile_v1_TokenChange, _lastmile_v1_TokenChange__Output>
       TokenObject: MessageTypeDefinition<_lastmile_v1_TokenObject, _lastmile_v1_TokenObject__Output>

@@ -20,9 +20,10 @@ import { withCallSignal } from '../../wire/call-signal.ts';
 import { type OperatorMethods, operatorOf, requireReason, truncateForAudit } from '../operator-methods.ts';
 import { type KeyApprovalServices, versionWithKeyApproval } from './key-approval.ts';
 import { describeVersion, type KeyDescriptionServices } from './key-description.ts';
+import { describeRecovery } from './theft-recovery.ts';
 
 export interface DestructionServices extends KeyApprovalServices, KeyDescriptionServices {
-  readonly catalog: Pick<KeyCatalog, 'find' | 'versions'>;
+  readonly catalog: Pick<KeyCatalog, 'find' | 'versions' | 'compromised'>;
   readonly destructions: Pick<Destructions, 'list' | 'check' | 'begin' | 'dependentsOf'>;
   readonly reader: LoggedUses & Pick<LogReader, 'history'>;
   readonly sharedUses: Pick<SharedUses, 'exposedAtPeers'>;
@@ -48,6 +49,7 @@ export function serveKeyDestruction(
       total: counted.total,
       workloads: counted.byWorkload,
       exposedDataKeys,
+      recovery: describeRecovery(version, services),
       ...describeReads(counted.reads),
     };
     const { uncounted = [], gaps } = counted;

@@ -16,6 +16,7 @@ import { versionWithKeyApproval } from './key-approval.ts';
 import { describeVersion, type KeyDescriptionServices } from './key-description.ts';
 import type { RotationServices } from './key-rotation-service.ts';
 import { nextAlgorithm } from './next-algorithm.ts';
+import { describeRecovery } from './theft-recovery.ts';
 
 export interface LifecycleServices extends RotationServices, KeyDescriptionServices {
   readonly administration: Pick<KeyAdministration, 'prepareNext'>;
@@ -56,7 +57,8 @@ export function serveKeyLifecycle(
 
   for (const [method, transition] of Object.entries(TRANSITION_OF)) {
     // The five methods have nearly identical requests. They are separate so that roles can allow them individually.
-    serve('Admin', method as keyof typeof TRANSITION_OF, async (request, permission, call) => {
+    // The messages of `CompromiseKeyVersion` have every field of the others.
+    serve('Admin', method as 'CompromiseKeyVersion', async (request, permission, call) => {
       const { key, version, reason } = request;
       const stillDecrypt = 'stillDecrypt' in request && request.stillDecrypt;
       const way = stillDecrypt === true ? (`${transition} --still-decrypt` as Transition) : transition;
@@ -114,6 +116,7 @@ export function serveKeyLifecycle(
         version: await describeVersion(value, services),
         log: position(leafIndex),
         active: services.catalog.find(key, 0)?.version ?? 0,
+        ...(transition === 'compromise' && { recovery: describeRecovery(value, services) }),
       };
     });
   }

@@ -14,6 +14,7 @@ import { REASON } from '../../shared/common-options.ts';
 import type { CliContext } from '../../shared/context.ts';
 import type { Omission } from '../../shared/omissions.ts';
 import { printable, table, write } from '../../shared/output.ts';
+import { recoveryText } from '../../shared/theft-steps.ts';
 import { distinctVersions, parseKeyVersionArgument } from './key-lifecycle.ts';
 
 const SHARED_OBJECT =
@@ -27,7 +28,7 @@ export function addKeyDestruction(keys: Command, context: CliContext): void {
 function addOutstanding(keys: Command, context: CliContext): void {
   commandsOf(keys, context)('outstanding', {
     description:
-      'Count the ciphertexts that still depend on a key version. They have not been re-encrypted, and would be lost if the version were destroyed. Counts come from the audit log and are grouped by workload. For a compromised version, it also counts the data keys that were only rewrapped. For an encryption or MAC version, it shows the last read. Exit code 5 if a gap in the audit log can hide ciphertexts, or a read that would stop a destruction. For operators.',
+      'Count the ciphertexts that still depend on a key version. They have not been re-encrypted, and would be lost if the version were destroyed. Counts come from the audit log and are grouped by workload. After a compromise, it also counts the data keys that were only rewrapped, and prints the steps that remain. For an encryption or MAC version, it shows the last read. Exit code 5 if a gap in the audit log can hide ciphertexts, or a read that would stop a destruction. For operators.',
     arguments: { '<key@version>': 'key version, such as payments/data@1' },
     examples: ['lastmile keys outstanding payments/data@1'],
     notes:
@@ -36,7 +37,10 @@ function addOutstanding(keys: Command, context: CliContext): void {
     prepare: ({ args }) => parseKeyVersionArgument(args['key@version']),
     run: (client, { prepared }) => client.admin('GetOutstanding', prepared),
     text: (found, { args, prepared: { key } }) =>
-      outstandingText(key, found) + exposureText(key, found) + lastReadText(args['key@version'], found),
+      outstandingText(key, found) +
+      exposureText(key, found) +
+      lastReadText(args['key@version'], found) +
+      recoveryText([found]),
     omissions: ({ workloads }) => mergedWorkloads(workloads),
     verdict: (found, { args }) => requireComplete(args['key@version'], found),
   });
@@ -77,17 +81,22 @@ function lastReadText(id: string, found: GetOutstandingResponse__Output): string
   return `${line}, after the version's replacement and any rewrap.\nThat stops its destruction for 30 days. To accept the loss of that data, run ${acceptingCommand(id, found)}\n`;
 }
 
-function outstandingText(key: string, { total, workloads, unseen }: GetOutstandingResponse__Output): string {
+function outstandingText(key: string, found: GetOutstandingResponse__Output): string {
+  const { total, workloads, unseen } = found;
   const more = unseen === '' ? '' : `There may be more: ${printable(unseen)}.\n`;
   if (total === 0) return unseen === '' ? '0 in total\n' : `The total is unknown: 0 were counted. ${more}`;
   const rows = workloads.map((one) => [one.workload || '(others)', one.ciphertexts, one.lastAt]);
-  const advice = `re-encrypt them with ${lastmile`re-encrypt DIRECTORY --key ${key}`}\nUnder \`maxDecryptions\`, keep the version instead: only a record's owner can move it.`;
+  const advice = found.recovery
+    ? 'the steps below replace them'
+    : `re-encrypt them with ${lastmile`re-encrypt DIRECTORY --key ${key}`}\nUnder \`maxDecryptions\`, keep the version instead: only a record's owner can move it.`;
   return `${table(['WORKLOAD', 'CIPHERTEXTS', 'LAST ENCRYPTED'], rows)}${total} in total; ${advice}\n${more}`;
 }
 
-function exposureText(key: string, { exposedDataKeys }: GetOutstandingResponse__Output): string {
+function exposureText(key: string, { exposedDataKeys, recovery }: GetOutstandingResponse__Output): string {
   if (exposedDataKeys === 0) return '';
-  return `Data keys that are STILL EXPOSED, because they were only rewrapped: up to ${exposedDataKeys}; replace them with ${lastmile`re-encrypt DIRECTORY --key ${key} --new-data-key`}\n`;
+  const count = `Data keys that are STILL EXPOSED, because they were only rewrapped: up to ${exposedDataKeys}`;
+  if (recovery) return `${count}\n`;
+  return `${count}; replace them with ${lastmile`re-encrypt DIRECTORY --key ${key} --new-data-key`}\n`;
 }
 
 function addDestroy(keys: Command, context: CliContext): void {

@@ -15,6 +15,7 @@ import { commandsOf } from '../../runner/runner.ts';
 import { REASON } from '../../shared/common-options.ts';
 import type { CliContext } from '../../shared/context.ts';
 import { printable } from '../../shared/output.ts';
+import { recoveryText } from '../../shared/theft-steps.ts';
 import { fetchKeyUses, usesText } from './key-uses.ts';
 import { NEXT_ALGORITHM } from './next-algorithm.ts';
 
@@ -64,7 +65,7 @@ const STATE_COMMANDS: Readonly<Record<string, StateCommand>> = {
   compromise: {
     method: 'CompromiseKeyVersion',
     description:
-      'Mark a key version as compromised. This disables it immediately and permanently, and rejects queued requests too. Then prints a summary of its past uses.',
+      'Mark a key version as compromised. This disables it immediately and permanently, and rejects queued requests too. Then prints a summary of its past uses and, for an encryption key, the commands that protect its data again.',
     example: `payments/jwt@1 billing/invoices@1 --since 30d --reason 'incident 12'`,
     stillDecrypt: 'keep allowing decryption, so that its ciphertexts can be re-encrypted',
     outcome: (id, stillDecrypts) =>
@@ -217,6 +218,11 @@ function addStateCommand(keys: Command, context: CliContext, name: string, verb:
         followUp: name === 'compromise' ? uses : undefined,
       });
     },
+    text: ({ changed }, { flags }) =>
+      recoveryText(
+        changed.filter((response) => 'recovery' in response),
+        flags.reason,
+      ),
     ...EACH_OUTCOME,
   });
 }

@@ -1,5 +1,6 @@
 /** Lists the remediation steps that the audit log does not show as done, most urgent first. */
 
+import { ENCRYPTING, operationsReturning } from '../../../../policy/operations.ts';
 import { advice, commandStep, distinctTexts, mention, type Text } from '../../../common/advice.ts';
 import { type CommandLine, lastmileLine } from '../../../common/command-hint.ts';
 import { WRONG_NETWORK } from '../../../incident/anomaly/signals.ts';
@@ -14,9 +15,12 @@ import type {
   SuspectReport,
   UnfrozenCredential,
 } from '../../../incident/impact/report.ts';
+import { recoveryStep } from '../../shared/theft-steps.ts';
 import { ARCHIVE_ADVICE } from '../query/gap-output.ts';
 import { recordSteps } from './record-harm.ts';
 import { trustSteps } from './remaining-trust.ts';
+
+const DECRYPTING: ReadonlySet<string> = operationsReturning('plaintext');
 
 /** Returns attempted administrative changes. Each is counted by its `begun` entry, except freezes, which have none. */
 export function changesIn({ activity }: Assessment): Activity[] {
@@ -82,6 +86,7 @@ export function nextSteps(assessment: Assessment, rotating: readonly string[] = 
     (jwts.count > 0 || (jwts.unexamined > 0 && !isAllWithdrawn)) &&
       advice`JWTs are valid until they expire. To invalidate them sooner, rotate their key and use ${mention('keys compromise')}.`,
     ...keys.filter(mustBeWithdrawn).flatMap((one) => replacement(one, rotating, reason)),
+    ...recoverySteps(keys),
     ...trustSteps(keys),
     ...recordSteps(assessment),
     decrypted.count + dataKeys.generated > 0 &&
@@ -91,6 +96,19 @@ export function nextSteps(assessment: Assessment, rotating: readonly string[] = 
     ...suspects.map((one) => unfreezeStep(one, reason)),
   ];
   return distinctTexts(steps.filter((step) => step !== false && step !== undefined));
+}
+
+/** One step for each encryption key, because its recovery covers all its versions. */
+function recoverySteps(keys: readonly AffectedKey[]): Text[] {
+  const stolen = keys.filter(
+    ({ harm, operations }) => needsWithdrawal(harm) && operations.some(isEncryption),
+  );
+  const versions = new Map(stolen.map(({ key, version }) => [key, version]));
+  return [...versions].map(([key, version]) => recoveryStep(key, version));
+}
+
+function isEncryption(operation: string): boolean {
+  return ENCRYPTING.has(operation) || DECRYPTING.has(operation);
 }
 
 function enforcementSteps({ unenforced }: Assessment): Text[] {

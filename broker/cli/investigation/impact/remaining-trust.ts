@@ -12,7 +12,7 @@ const signatures: Step = (ids) =>
 const macs: Step = (ids) =>
   `Review the messages that were accepted with a MAC of ${ids}. Systems with their own copy of the secret trust it until you replace it there.`;
 const ciphertexts: Step = (ids) =>
-  advice`Check the data under ${ids} for forged records, move it with ${mention('re-encrypt')}, and end --still-decrypt. Under maxDecryptions, keep it until users have recovered and escrowed their records again. Senders with a copy of a public key use it until you replace it. A stolen key still decrypts every old copy of the data.`;
+  `Check the data under ${ids} for forged records, which a re-encryption makes genuine. Under maxDecryptions, keep --still-decrypt until users have recovered and escrowed their records again. Senders with a copy of a public key use it until you replace it. A stolen key still decrypts every old copy of the data.`;
 const checkpoints: Step = (ids) =>
   `Give monitors, witnesses and auditors the log's new verifier key. They trust ${ids} until they remove it.`;
 const renewals: Step = (ids) =>

@@ -2,6 +2,7 @@
 
 import type { Outstanding as _lastmile_v1_Outstanding, Outstanding__Output as _lastmile_v1_Outstanding__Output } from '../../lastmile/v1/Outstanding.ts';
 import type { LastRead as _lastmile_v1_LastRead, LastRead__Output as _lastmile_v1_LastRead__Output } from '../../lastmile/v1/LastRead.ts';
+import type { TheftRecovery as _lastmile_v1_TheftRecovery, TheftRecovery__Output as _lastmile_v1_TheftRecovery__Output } from '../../lastmile/v1/TheftRecovery.ts';
 import type { Long } from '@grpc/proto-loader';
 
 export interface GetOutstandingResponse {
@@ -13,6 +14,7 @@ export interface GetOutstandingResponse {
   'uncountedMembers'?: (string)[];
   'lastRead'?: (_lastmile_v1_LastRead | null);
   'readGaps'?: (string)[];
+  'recovery'?: (_lastmile_v1_TheftRecovery | null);
 }
 
 export interface GetOutstandingResponse__Output {
@@ -24,4 +26,5 @@ export interface GetOutstandingResponse__Output {
   'uncountedMembers': (string)[];
   'lastRead': (_lastmile_v1_LastRead__Output | null);
   'readGaps': (string)[];
+  'recovery': (_lastmile_v1_TheftRecovery__Output | null);
 }
