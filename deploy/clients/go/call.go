@@ -4,6 +4,7 @@ import (
 	"bufio"
 	"context"
 	"crypto/rand"
+	"fmt"
 	"io"
 	"sync"
 
@@ -91,7 +92,36 @@ func call[In, Out proto.Message](ctx context.Context, c *Client, request In, sen
 	if ignoresEncryptionContext(request, response) {
 		return none, withheld(ReasonProtocolMismatch, "the broker ignored the encryption context")
 	}
+	if err := checkVerdict(response); err != nil {
+		return none, err
+	}
 	return response, nil
+}
+
+// verdict is the response of Verify and of VerifyMac.
+type verdict interface {
+	GetValid() bool
+	GetVersion() uint32
+	GetVersionsUntried() bool
+}
+
+// checkVerdict returns an error for a signature or a MAC that is not valid.
+func checkVerdict(response any) *Error {
+	result, ok := response.(verdict)
+	if !ok || result.GetValid() {
+		return nil
+	}
+	subject := "signature"
+	if _, ok := response.(*pb.VerifyMacResponse); ok {
+		subject = "MAC"
+	}
+	err := withheld(ReasonVerificationFailed, "the %s is not valid", subject)
+	if result.GetVersionsUntried() {
+		const message = "no key version that the broker tried matches the %s, but it left others untried: set Version"
+		err = withheld(ReasonVerificationIncomplete, message, subject)
+	}
+	err.Metadata = map[string]string{"version": fmt.Sprint(result.GetVersion())}
+	return err
 }
 
 // withDeadline applies the client's timeout if ctx has no deadline.

@@ -1,8 +1,11 @@
 package lastmile
 
 import (
+	"context"
 	"fmt"
+	"log/slog"
 	"net"
+	"regexp"
 	"strings"
 	"sync"
 	"testing"
@@ -81,6 +84,72 @@ func TestPrintedMessagesHaveNoSecrets(t *testing.T) {
 	if strings.Contains(printed, "secret") || strings.Contains(printed, "PANIC") || !strings.Contains(printed, "payments/data") {
 		t.Error(printed)
 	}
+}
+
+func TestLoggedValuesHaveNoSecrets(t *testing.T) {
+	var logged strings.Builder
+	// JSON would have these bytes in base64, as c2VjcmV0.
+	secret := []byte("secret")
+	slog.New(slog.NewJSONHandler(&logged, nil)).Info("called",
+		"request", &pb.EncryptRequest{Key: "payments/data", Plaintext: secret},
+		"response", &pb.SignJwtResponse{Jwt: "secret"},
+		"none", (*pb.DecryptResponse)(nil),
+		"profile", Profile{Key: "secret"})
+	if text := logged.String(); regexp.MustCompile("secret|c2VjcmV0|panic").MatchString(text) || !strings.Contains(text, "payments/data") {
+		t.Error(text)
+	}
+}
+
+// verdictBroker gives the verdict that the key's name says.
+type verdictBroker struct{ pb.UnimplementedKeyUseServer }
+
+func (verdictBroker) Verify(_ context.Context, r *pb.VerifyRequest) (*pb.VerifyResponse, error) {
+	return &pb.VerifyResponse{Valid: r.Key == "valid", VersionsUntried: r.Key == "untried", Version: 3}, nil
+}
+
+func (verdictBroker) VerifyMac(_ context.Context, r *pb.VerifyMacRequest) (*pb.VerifyMacResponse, error) {
+	return &pb.VerifyMacResponse{Valid: r.Key == "valid", VersionsUntried: r.Key == "untried", Version: 3}, nil
+}
+
+func TestOnlyAValidSignatureOrMACHasNoError(t *testing.T) {
+	client := clientOf(t, verdictBroker{})
+	ctx := patient(t)
+	for _, verify := range []func(key string) (verdict, error){
+		func(key string) (verdict, error) { return client.Verify(ctx, &pb.VerifyRequest{Key: key}) },
+		func(key string) (verdict, error) { return client.VerifyMAC(ctx, &pb.VerifyMacRequest{Key: key}) },
+		func(key string) (verdict, error) {
+			return Call(ctx, client, pb.KeyUseClient.Verify, &pb.VerifyRequest{Key: key})
+		},
+	} {
+		if result := must(verify("valid")); !result.GetValid() || result.GetVersion() != 3 {
+			t.Errorf("got %v", result)
+		}
+		wantError(t, errorOf(verify("untried")), ReasonVerificationIncomplete, PerformedYes)
+		if err := wantError(t, errorOf(verify("forged")), ReasonVerificationFailed, PerformedYes); err.Metadata["version"] != "3" {
+			t.Errorf("got %v", err.Metadata)
+		}
+	}
+}
+
+// pairsBroker has a key pair on each of two tokens.
+type pairsBroker struct{ pb.UnimplementedKeyUseServer }
+
+func (pairsBroker) GetPublicKey(context.Context, *pb.GetPublicKeyRequest) (*pb.GetPublicKeyResponse, error) {
+	return &pb.GetPublicKeyResponse{Version: 3, Jwk: "a", OtherJwks: []string{"b"}, KeySet: "{}"}, nil
+}
+
+func TestNoSinglePublicKeyStandsForSeveral(t *testing.T) {
+	client := clientOf(t, pairsBroker{})
+	ctx := patient(t)
+	for _, request := range []*pb.GetPublicKeyRequest{{Key: "k"}, {Key: "k", Passive: true}, {Key: "k", WithNext: true}} {
+		err := wantError(t, errorOf(client.GetPublicKey(ctx, request)), ReasonRequestInvalid, PerformedNo)
+		if !strings.HasPrefix(err.Message, "k@3 has 2 key pairs") {
+			t.Error(err)
+		}
+	}
+	wantError(t, errorOf(client.Signer(ctx, "k", nil)), ReasonRequestInvalid, PerformedNo)
+	must(client.GetPublicKey(ctx, &pb.GetPublicKeyRequest{All: true}))
+	must(client.GetKeySet(ctx, "k"))
 }
 
 func TestRefusalNamesItsAuditEntry(t *testing.T) {

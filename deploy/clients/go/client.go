@@ -17,9 +17,9 @@ import (
 
 // Client calls the brokers of one client profile. It is safe for concurrent use, so a program needs only one.
 type Client struct {
-	connector    *connector
-	timeout      time.Duration
-	refusesAESV3 bool
+	connector   *connector
+	timeout     time.Duration
+	allowsAESV3 bool
 	// envelopeVersionByKey has the envelopeVersion that each key supported when it was looked up.
 	envelopeVersionByKey sync.Map
 	// signing counts the running calls of Sign that can be streamed.
@@ -45,7 +45,8 @@ func (c *Client) Sign(ctx context.Context, request *pb.SignRequest) (*pb.SignRes
 	})
 }
 
-// Verify verifies a signature. An invalid one is not an error: check Valid.
+// Verify verifies a signature. One that is not valid is the error VERIFICATION_FAILED. If older key versions
+// were left untried, the error is VERIFICATION_INCOMPLETE.
 func (c *Client) Verify(ctx context.Context, request *pb.VerifyRequest) (*pb.VerifyResponse, error) {
 	return Call(ctx, c, pb.KeyUseClient.Verify, request)
 }
@@ -80,14 +81,24 @@ func (c *Client) MAC(ctx context.Context, request *pb.MacRequest) (*pb.MacRespon
 	return Call(ctx, c, pb.KeyUseClient.Mac, request)
 }
 
-// VerifyMAC verifies an HMAC. A mismatch is not an error: check Valid.
+// VerifyMAC verifies an HMAC, with the errors of [Client.Verify].
 func (c *Client) VerifyMAC(ctx context.Context, request *pb.VerifyMacRequest) (*pb.VerifyMacResponse, error) {
 	return Call(ctx, c, pb.KeyUseClient.VerifyMac, request)
 }
 
 // GetPublicKey returns a public key. Unless the request is Passive, the next rotation waits for this workload.
+// A version with a key pair on each token needs All or WithPrevious.
 func (c *Client) GetPublicKey(ctx context.Context, request *pb.GetPublicKeyRequest) (*pb.GetPublicKeyResponse, error) {
-	return Call(ctx, c, pb.KeyUseClient.GetPublicKey, request)
+	response, err := Call(ctx, c, pb.KeyUseClient.GetPublicKey, request)
+	if err != nil {
+		return nil, err
+	}
+	wantsEveryKey := request.All || request.WithPrevious
+	if len(response.OtherJwks) > 0 && !wantsEveryKey {
+		const message = "%s@%d has %d key pairs, one on each token, so one public key verifies only some of its signatures: use GetKeySet, or set All"
+		return nil, invalid(message, request.Key, response.Version, 1+len(response.OtherJwks))
+	}
+	return response, nil
 }
 
 // GetKeySet returns a JWK Set (RFC 7517) with every version of key that a verifier should accept: previous, active and

@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"log/slog"
 	"math/rand/v2"
 	"path/filepath"
 	"time"
@@ -15,10 +16,10 @@ const defaultTimeout = 5 * time.Second
 type Option func(*options)
 
 type options struct {
-	instance     string
-	source       Source
-	timeout      time.Duration
-	refusesAESV3 bool
+	instance    string
+	source      Source
+	timeout     time.Duration
+	allowsAESV3 bool
 }
 
 func applyOptions(instance string, with []Option) options {
@@ -45,13 +46,18 @@ func WithTimeout(timeout time.Duration) Option {
 	return func(o *options) { o.timeout = timeout }
 }
 
-// RefuseAESEnvelopeV3 makes Open and Rewrap reject envelopes of version 3 under an AES key, whose wrapped keys can be
-// exchanged with encrypted values. Convert stored envelopes first: see docs/guides/encrypt-fields.md.
-func RefuseAESEnvelopeV3() Option {
-	return func(o *options) { o.refusesAESV3 = true }
+// AllowAESEnvelopeV3 lets Open read envelopes of version 3 under an AES key, which can be forged, until the stored ones
+// are converted. See docs/guides/encrypt-fields.md.
+func AllowAESEnvelopeV3() Option {
+	return func(o *options) { o.allowsAESV3 = true }
 }
 
-// Profile is a client profile in code. Package fmt prints only its Target and BrokerID, but its JSON form has the key.
+// RefuseAESEnvelopeV3 has no effect.
+func RefuseAESEnvelopeV3() Option {
+	return func(*options) {}
+}
+
+// Profile is a client profile in code. Packages fmt and log/slog print only its Target and BrokerID.
 type Profile struct {
 	// Target is host:port, or several with commas.
 	Target string `json:"target,omitempty"`
@@ -80,6 +86,9 @@ type Evidence struct {
 func (p Profile) Format(out fmt.State, _ rune) {
 	fmt.Fprintf(out, "lastmile.Profile{Target: %q, BrokerID: %q}", p.Target, p.BrokerID)
 }
+
+// LogValue implements slog.LogValuer, because slog's JSON handler ignores Format.
+func (p Profile) LogValue() slog.Value { return slog.StringValue(fmt.Sprint(p)) }
 
 // Connect reads the client profile client/NAME.json and its certificate. The first call dials.
 func Connect(name string, with ...Option) (*Client, error) {
@@ -132,8 +141,8 @@ func newClient(p *profile, o options) (*Client, error) {
 	}
 	return &Client{
 		// A random first target spreads the clients over the brokers.
-		connector:    &connector{profile: p, source: source, targetIndex: rand.N(len(p.targets))},
-		timeout:      o.timeout,
-		refusesAESV3: o.refusesAESV3,
+		connector:   &connector{profile: p, source: source, targetIndex: rand.N(len(p.targets))},
+		timeout:     o.timeout,
+		allowsAESV3: o.allowsAESV3,
 	}, nil
 }

@@ -25,7 +25,7 @@ func sealValue(t *testing.T, client *Client) []byte {
 
 func TestPublishedEnvelopeVectors(t *testing.T) {
 	broker := newKeyBroker("vectors/aez")
-	clients := map[bool]*Client{false: clientOf(t, broker), true: clientOf(t, broker, RefuseAESEnvelopeV3())}
+	clients := map[bool]*Client{false: clientOf(t, broker, AllowAESEnvelopeV3()), true: clientOf(t, broker)}
 	vectors := slices.DeleteFunc(broker.Vectors, func(v vector) bool { return v.Format != "envelope" })
 	if len(vectors) == 0 {
 		t.Fatal("there are no vectors")
@@ -70,6 +70,11 @@ func wantRewrapped(t *testing.T, client *Client, r *pb.DecryptRequest, plaintext
 		wantRejected(t, err, PerformedNo, "version 1")
 		return
 	}
+	if e := must(parseEnvelope(r.Ciphertext)); e.version == 3 {
+		// The active key is an AES key.
+		wantRejected(t, err, map[bool]Performed{true: PerformedNo, false: PerformedYes}[e.isAESV3()], "--new-data-key")
+		return
+	}
 	r.Ciphertext = must(rewrapped, err).Ciphertext
 	if !bytes.Contains(r.Ciphertext, []byte("vectors/aez")) {
 		t.Error("the active key does not wrap the data key")
@@ -82,7 +87,7 @@ func wantRewrapped(t *testing.T, client *Client, r *pb.DecryptRequest, plaintext
 func TestSealedValuesOfEverySizeOpen(t *testing.T) {
 	for key, version := range map[string]envelopeVersion{aesKey: 4, rsaKey: 3} {
 		broker := newKeyBroker(key)
-		client := clientOf(t, broker, RefuseAESEnvelopeV3())
+		client := clientOf(t, broker)
 		salts := map[string]bool{}
 		sizes := []int{0, 32, frameBytes - 1, frameBytes, frameBytes + 1, 5 << 20}
 		for _, size := range sizes {
@@ -147,22 +152,59 @@ func TestOpenReadsDirectCiphertextsButNoDataKey(t *testing.T) {
 	}
 }
 
-func TestRewrapNeverReturnsWhatTheClientRefuses(t *testing.T) {
+func TestAESVersion3OpensOnlyIfAllowedAndIsNeverRewrapped(t *testing.T) {
+	broker := newKeyBroker(aesKey)
+	v := broker.Vectors[slices.IndexFunc(broker.Vectors, func(v vector) bool { return v.Name == "envelope 3" })]
+	open := &pb.DecryptRequest{Ciphertext: v.input(), AssociatedData: fromHex(v.AssociatedData), EncryptionContext: v.Context}
+	rewrap := &pb.ReEncryptRequest{Ciphertext: open.Ciphertext, AssociatedData: open.AssociatedData, EncryptionContext: v.Context}
+	allowing := clientOf(t, broker, AllowAESEnvelopeV3(), RefuseAESEnvelopeV3())
+	for _, err := range []error{
+		errorOf(clientOf(t, broker).Open(patient(t), open)),
+		errorOf(clientOf(t, broker, RefuseAESEnvelopeV3()).Open(patient(t), open)),
+		errorOf(clientOf(t, broker).Rewrap(patient(t), rewrap)),
+		errorOf(allowing.Rewrap(patient(t), rewrap)),
+	} {
+		wantRejected(t, err, PerformedNo, "`lastmile re-encrypt --new-data-key --allow-aes-envelope-v3`")
+		wantRejected(t, err, PerformedNo, "AllowAESEnvelopeV3()")
+	}
+	if broker.uses.Load() != 0 {
+		t.Error("the wrapped key reached the broker")
+	}
+	must(allowing.Open(patient(t), open))
+}
+
+func TestRewrapReturnsNoEnvelopeThatAReaderRefuses(t *testing.T) {
 	broker := newKeyBroker(rsaKey)
-	client := clientOf(t, broker, RefuseAESEnvelopeV3())
+	client := clientOf(t, broker, AllowAESEnvelopeV3())
 	request := &pb.ReEncryptRequest{Ciphertext: sealValue(t, client)}
 	must(client.Rewrap(patient(t), request))
 
-	broker.active.Store(broker.key(aesKey))
-	_, err := client.Rewrap(patient(t), request)
-	wantError(t, err, ReasonKeyUnusable, PerformedYes)
-
 	broker.activate(aesKey)
-	broker.uses.Store(0)
-	_, err = client.Rewrap(patient(t), request)
-	wantRejected(t, err, PerformedNo, "call Open and Seal")
-	if broker.uses.Load() != 0 {
-		t.Error("the broker counted the envelope as rewrapped")
+	wantRejected(t, errorOf(client.Rewrap(patient(t), request)), PerformedYes, "from RSA to AES")
+
+	request.Ciphertext = sealValue(t, client)
+	broker.activate(limitedKey)
+	wantError(t, errorOf(client.Rewrap(patient(t), request)), ReasonKeyUnusable, PerformedYes)
+}
+
+// robbedBroker refuses to rewrap what the client declares as a data key.
+type robbedBroker struct{ *keyBroker }
+
+func (b robbedBroker) ReEncrypt(ctx context.Context, r *pb.ReEncryptRequest) (*pb.ReEncryptResponse, error) {
+	if r.DataKey {
+		return nil, refusal(ReasonKeyUnusable, PerformedNo).Err()
+	}
+	return b.keyBroker.ReEncrypt(ctx, r)
+}
+
+func TestRewrapDeclaresADataKeyButNoOtherCiphertext(t *testing.T) {
+	for _, key := range []string{aesKey, rsaKey} {
+		broker := newKeyBroker(key)
+		client := clientOf(t, robbedBroker{broker})
+		_, err := client.Rewrap(patient(t), &pb.ReEncryptRequest{Ciphertext: sealValue(t, client)})
+		wantError(t, err, ReasonKeyUnusable, PerformedNo)
+		direct := must(broker.key(key).encrypt([]byte("value"), nil, nil))
+		must(client.Rewrap(patient(t), &pb.ReEncryptRequest{Ciphertext: direct}))
 	}
 }
 

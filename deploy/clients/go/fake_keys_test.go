@@ -59,9 +59,8 @@ type keyBroker struct {
 	Keys    []vectorKey
 	Vectors []vector
 
-	// active encrypts, and ListKeys describes listed.
-	active, listed atomic.Pointer[vectorKey]
-	lookups, uses  atomic.Int32
+	active        atomic.Pointer[vectorKey]
+	lookups, uses atomic.Int32
 }
 
 func newKeyBroker(active string) *keyBroker {
@@ -77,7 +76,6 @@ func (b *keyBroker) key(name string) *vectorKey {
 
 func (b *keyBroker) activate(name string) {
 	b.active.Store(b.key(name))
-	b.listed.Store(b.key(name))
 }
 
 func withLength(field []byte) []byte {
@@ -141,7 +139,7 @@ func (k vectorKey) decrypt(r *pb.DecryptRequest) ([]byte, error) {
 func (b *keyBroker) ListKeys(_ context.Context, r *pb.ListKeysRequest) (*pb.ListKeysResponse, error) {
 	b.lookups.Add(1)
 	// The client must find the key by its name.
-	return &pb.ListKeysResponse{Keys: []*pb.UsableKey{{Key: "other"}, {Key: r.Keys[0], Algorithms: []string{b.listed.Load().Algorithm}}}}, nil
+	return &pb.ListKeysResponse{Keys: []*pb.UsableKey{{Key: "other"}, {Key: r.Keys[0], Algorithms: []string{b.active.Load().Algorithm}}}}, nil
 }
 
 func (b *keyBroker) GenerateDataKey(_ context.Context, r *pb.GenerateDataKeyRequest) (*pb.GenerateDataKeyResponse, error) {

@@ -15,6 +15,7 @@ for file in "${files[@]}"; do options+=",M$file=$module/lastmilev1"; done
 PATH="$generators:$PATH" protoc --proto_path=broker/proto --proto_path=broker/proto/third-party \
   --go_out="$options:$library" --go-grpc_out="$options:$library" "${files[@]}"
 # A message that is printed or logged must not show its secrets. See lastmilev1/string.go.
-perl -pi -e 's/protoimpl\.X\.MessageStringOf\(x\)/stringWithoutSecrets(x)/' "$library"/lastmilev1/*.pb.go
+perl -0pi -e 's/(func \(x \*\w+\)) String\(\) string \{\n\treturn protoimpl\.X\.MessageStringOf\(x\)\n\}/$1 String() string {\n\treturn stringWithoutSecrets(x)\n}\n\n$1 LogValue() logValue {\n\treturn logValueWithoutSecrets(x)\n}/g' \
+  "$library"/lastmilev1/*.pb.go
 
 sha256sum "${files[@]/#/broker/proto/}" "$library"/lastmilev1/*.pb.go >"$library/stubs.sha256"

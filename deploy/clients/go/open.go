@@ -8,18 +8,24 @@ import (
 	pb "lastmile.example/lastmile/lastmilev1"
 )
 
+const aesV3Refusal = "this is an envelope of version 3 under an AES key, which can be forged. If you stored such envelopes, " +
+	"convert them with `lastmile re-encrypt --new-data-key --allow-aes-envelope-v3`, and read them meanwhile with AllowAESEnvelopeV3()"
+
 // Open decrypts an envelope from any Lastmile client, or a ciphertext of [Client.Encrypt]. It needs the operation
 // decrypt. AssociatedData and EncryptionContext must match those used to seal.
 func (c *Client) Open(ctx context.Context, request *pb.DecryptRequest) (*pb.DecryptResponse, error) {
 	if request.GetRaw() != nil {
 		return nil, invalid("Open reads only Lastmile's formats: for Raw, call Decrypt")
 	}
-	e, err := c.readStored(request.GetCiphertext())
+	e, err := readStored(request.GetCiphertext())
 	if err != nil {
 		return nil, err
 	}
 	if e == nil {
 		return c.openDirect(ctx, request)
+	}
+	if e.isAESV3() && !c.allowsAESV3 {
+		return nil, unsent(ReasonCiphertextRejected, aesV3Refusal)
 	}
 	unwrap := proto.CloneOf(request)
 	unwrap.Ciphertext = e.wrapped
@@ -50,7 +56,7 @@ func (c *Client) openDirect(ctx context.Context, request *pb.DecryptRequest) (*p
 }
 
 // readStored checks a value before any of it goes to the broker. It returns nil for what may be a direct ciphertext.
-func (c *Client) readStored(stored []byte) (*envelope, error) {
+func readStored(stored []byte) (*envelope, error) {
 	if isTinkEnvelope(stored) {
 		return nil, unsent(ReasonCiphertextRejected, tinkHint)
 	}
@@ -66,10 +72,6 @@ func (c *Client) readStored(stored []byte) (*envelope, error) {
 	}
 	if e.evadesGuessLimit() {
 		return nil, unsent(ReasonCiphertextRejected, "a key with maxDecryptions cannot protect an envelope of version %d", e.version)
-	}
-	if c.refusesAESV3 && e.isAESV3() {
-		const message = "this client refuses envelopes of version 3 under an AES key: this one was not converted, or is forged"
-		return nil, unsent(ReasonCiphertextRejected, message)
 	}
 	return e, nil
 }

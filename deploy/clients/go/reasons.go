@@ -48,10 +48,12 @@ const (
 
 // The reasons of an [Error] that only a client gives.
 const (
-	ReasonBrokerUnreachable   = "BROKER_UNREACHABLE"
-	ReasonBrokerUntrusted     = "BROKER_UNTRUSTED"
-	ReasonConnectionLost      = "CONNECTION_LOST"
-	ReasonProtocolMismatch    = "PROTOCOL_MISMATCH"
-	ReasonEvidenceUnavailable = "EVIDENCE_UNAVAILABLE"
-	ReasonClientClosed        = "CLIENT_CLOSED"
+	ReasonBrokerUnreachable      = "BROKER_UNREACHABLE"
+	ReasonBrokerUntrusted        = "BROKER_UNTRUSTED"
+	ReasonConnectionLost         = "CONNECTION_LOST"
+	ReasonProtocolMismatch       = "PROTOCOL_MISMATCH"
+	ReasonEvidenceUnavailable    = "EVIDENCE_UNAVAILABLE"
+	ReasonClientClosed           = "CLIENT_CLOSED"
+	ReasonVerificationFailed     = "VERIFICATION_FAILED"
+	ReasonVerificationIncomplete = "VERIFICATION_INCOMPLETE"
 )

@@ -63,7 +63,7 @@ func (c *Client) Signer(ctx context.Context, key string, public crypto.PublicKey
 }
 
 func (c *Client) signer(ctx context.Context, request *pb.GetPublicKeyRequest) (*Signer, error) {
-	found, err := c.GetPublicKey(ctx, request)
+	found, err := Call(ctx, c, pb.KeyUseClient.GetPublicKey, request)
 	if err != nil {
 		return nil, err
 	}

@@ -42,6 +42,10 @@ func (x *GetChallengeRequest) String() string {
 	return stringWithoutSecrets(x)
 }
 
+func (x *GetChallengeRequest) LogValue() logValue {
+	return logValueWithoutSecrets(x)
+}
+
 func (*GetChallengeRequest) ProtoMessage() {}
 
 func (x *GetChallengeRequest) ProtoReflect() protoreflect.Message {
@@ -93,6 +97,10 @@ func (x *GetChallengeResponse) Reset() {
 
 func (x *GetChallengeResponse) String() string {
 	return stringWithoutSecrets(x)
+}
+
+func (x *GetChallengeResponse) LogValue() logValue {
+	return logValueWithoutSecrets(x)
 }
 
 func (*GetChallengeResponse) ProtoMessage() {}
@@ -171,6 +179,10 @@ func (x *Evidence) String() string {
 	return stringWithoutSecrets(x)
 }
 
+func (x *Evidence) LogValue() logValue {
+	return logValueWithoutSecrets(x)
+}
+
 func (*Evidence) ProtoMessage() {}
 
 func (x *Evidence) ProtoReflect() protoreflect.Message {
@@ -240,6 +252,10 @@ func (x *AttestRequest) Reset() {
 
 func (x *AttestRequest) String() string {
 	return stringWithoutSecrets(x)
+}
+
+func (x *AttestRequest) LogValue() logValue {
+	return logValueWithoutSecrets(x)
 }
 
 func (*AttestRequest) ProtoMessage() {}
@@ -327,6 +343,10 @@ func (x *AttestResponse) String() string {
 	return stringWithoutSecrets(x)
 }
 
+func (x *AttestResponse) LogValue() logValue {
+	return logValueWithoutSecrets(x)
+}
+
 func (*AttestResponse) ProtoMessage() {}
 
 func (x *AttestResponse) ProtoReflect() protoreflect.Message {
@@ -404,6 +424,10 @@ func (x *AppraisedEvidence) Reset() {
 
 func (x *AppraisedEvidence) String() string {
 	return stringWithoutSecrets(x)
+}
+
+func (x *AppraisedEvidence) LogValue() logValue {
+	return logValueWithoutSecrets(x)
 }
 
 func (*AppraisedEvidence) ProtoMessage() {}
@@ -509,6 +533,10 @@ func (x *Identity) String() string {
 	return stringWithoutSecrets(x)
 }
 
+func (x *Identity) LogValue() logValue {
+	return logValueWithoutSecrets(x)
+}
+
 func (*Identity) ProtoMessage() {}
 
 func (x *Identity) ProtoReflect() protoreflect.Message {
@@ -594,6 +622,10 @@ func (x *GetIdentityRequest) String() string {
 	return stringWithoutSecrets(x)
 }
 
+func (x *GetIdentityRequest) LogValue() logValue {
+	return logValueWithoutSecrets(x)
+}
+
 func (*GetIdentityRequest) ProtoMessage() {}
 
 func (x *GetIdentityRequest) ProtoReflect() protoreflect.Message {
@@ -634,6 +666,10 @@ func (x *OwnRule) Reset() {
 
 func (x *OwnRule) String() string {
 	return stringWithoutSecrets(x)
+}
+
+func (x *OwnRule) LogValue() logValue {
+	return logValueWithoutSecrets(x)
 }
 
 func (*OwnRule) ProtoMessage() {}
@@ -704,6 +740,10 @@ func (x *GetIdentityResponse) Reset() {
 
 func (x *GetIdentityResponse) String() string {
 	return stringWithoutSecrets(x)
+}
+
+func (x *GetIdentityResponse) LogValue() logValue {
+	return logValueWithoutSecrets(x)
 }
 
 func (*GetIdentityResponse) ProtoMessage() {}
@@ -790,6 +830,10 @@ func (x *RenewCertificateRequest) String() string {
 	return stringWithoutSecrets(x)
 }
 
+func (x *RenewCertificateRequest) LogValue() logValue {
+	return logValueWithoutSecrets(x)
+}
+
 func (*RenewCertificateRequest) ProtoMessage() {}
 
 func (x *RenewCertificateRequest) ProtoReflect() protoreflect.Message {
@@ -873,6 +917,10 @@ func (x *RenewCertificateResponse) Reset() {
 
 func (x *RenewCertificateResponse) String() string {
 	return stringWithoutSecrets(x)
+}
+
+func (x *RenewCertificateResponse) LogValue() logValue {
+	return logValueWithoutSecrets(x)
 }
 
 func (*RenewCertificateResponse) ProtoMessage() {}

@@ -43,6 +43,10 @@ func (x *LogPosition) String() string {
 	return stringWithoutSecrets(x)
 }
 
+func (x *LogPosition) LogValue() logValue {
+	return logValueWithoutSecrets(x)
+}
+
 func (*LogPosition) ProtoMessage() {}
 
 func (x *LogPosition) ProtoReflect() protoreflect.Message {
@@ -104,6 +108,10 @@ func (x *RequestContext) Reset() {
 
 func (x *RequestContext) String() string {
 	return stringWithoutSecrets(x)
+}
+
+func (x *RequestContext) LogValue() logValue {
+	return logValueWithoutSecrets(x)
 }
 
 func (*RequestContext) ProtoMessage() {}
@@ -186,6 +194,10 @@ func (x *ReconciliationFinding) String() string {
 	return stringWithoutSecrets(x)
 }
 
+func (x *ReconciliationFinding) LogValue() logValue {
+	return logValueWithoutSecrets(x)
+}
+
 func (*ReconciliationFinding) ProtoMessage() {}
 
 func (x *ReconciliationFinding) ProtoReflect() protoreflect.Message {
@@ -264,6 +276,10 @@ func (x *Confirmed) String() string {
 	return stringWithoutSecrets(x)
 }
 
+func (x *Confirmed) LogValue() logValue {
+	return logValueWithoutSecrets(x)
+}
+
 func (*Confirmed) ProtoMessage() {}
 
 func (x *Confirmed) ProtoReflect() protoreflect.Message {
@@ -327,6 +343,10 @@ func (x *Confirmation) Reset() {
 
 func (x *Confirmation) String() string {
 	return stringWithoutSecrets(x)
+}
+
+func (x *Confirmation) LogValue() logValue {
+	return logValueWithoutSecrets(x)
 }
 
 func (*Confirmation) ProtoMessage() {}
@@ -397,6 +417,10 @@ func (x *UnconfirmedBroker) Reset() {
 
 func (x *UnconfirmedBroker) String() string {
 	return stringWithoutSecrets(x)
+}
+
+func (x *UnconfirmedBroker) LogValue() logValue {
+	return logValueWithoutSecrets(x)
 }
 
 func (*UnconfirmedBroker) ProtoMessage() {}

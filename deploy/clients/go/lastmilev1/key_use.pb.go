@@ -113,6 +113,10 @@ func (x *SignRequest) String() string {
 	return stringWithoutSecrets(x)
 }
 
+func (x *SignRequest) LogValue() logValue {
+	return logValueWithoutSecrets(x)
+}
+
 func (*SignRequest) ProtoMessage() {}
 
 func (x *SignRequest) ProtoReflect() protoreflect.Message {
@@ -284,6 +288,10 @@ func (x *OpenPgpCertification) String() string {
 	return stringWithoutSecrets(x)
 }
 
+func (x *OpenPgpCertification) LogValue() logValue {
+	return logValueWithoutSecrets(x)
+}
+
 func (*OpenPgpCertification) ProtoMessage() {}
 
 func (x *OpenPgpCertification) ProtoReflect() protoreflect.Message {
@@ -350,6 +358,10 @@ func (x *SignResponse) Reset() {
 
 func (x *SignResponse) String() string {
 	return stringWithoutSecrets(x)
+}
+
+func (x *SignResponse) LogValue() logValue {
+	return logValueWithoutSecrets(x)
 }
 
 func (*SignResponse) ProtoMessage() {}
@@ -421,6 +433,10 @@ func (x *SignStreamRequest) Reset() {
 
 func (x *SignStreamRequest) String() string {
 	return stringWithoutSecrets(x)
+}
+
+func (x *SignStreamRequest) LogValue() logValue {
+	return logValueWithoutSecrets(x)
 }
 
 func (*SignStreamRequest) ProtoMessage() {}
@@ -498,6 +514,10 @@ func (x *SignStreamResponse) Reset() {
 
 func (x *SignStreamResponse) String() string {
 	return stringWithoutSecrets(x)
+}
+
+func (x *SignStreamResponse) LogValue() logValue {
+	return logValueWithoutSecrets(x)
 }
 
 func (*SignStreamResponse) ProtoMessage() {}
@@ -599,6 +619,10 @@ func (x *VerifyRequest) Reset() {
 
 func (x *VerifyRequest) String() string {
 	return stringWithoutSecrets(x)
+}
+
+func (x *VerifyRequest) LogValue() logValue {
+	return logValueWithoutSecrets(x)
 }
 
 func (*VerifyRequest) ProtoMessage() {}
@@ -733,6 +757,10 @@ func (x *VerifyResponse) String() string {
 	return stringWithoutSecrets(x)
 }
 
+func (x *VerifyResponse) LogValue() logValue {
+	return logValueWithoutSecrets(x)
+}
+
 func (*VerifyResponse) ProtoMessage() {}
 
 func (x *VerifyResponse) ProtoReflect() protoreflect.Message {
@@ -807,6 +835,10 @@ func (x *EncryptRequest) Reset() {
 
 func (x *EncryptRequest) String() string {
 	return stringWithoutSecrets(x)
+}
+
+func (x *EncryptRequest) LogValue() logValue {
+	return logValueWithoutSecrets(x)
 }
 
 func (*EncryptRequest) ProtoMessage() {}
@@ -920,6 +952,10 @@ func (x *EncryptResponse) String() string {
 	return stringWithoutSecrets(x)
 }
 
+func (x *EncryptResponse) LogValue() logValue {
+	return logValueWithoutSecrets(x)
+}
+
 func (*EncryptResponse) ProtoMessage() {}
 
 func (x *EncryptResponse) ProtoReflect() protoreflect.Message {
@@ -989,6 +1025,10 @@ func (x *RawCiphertext) Reset() {
 
 func (x *RawCiphertext) String() string {
 	return stringWithoutSecrets(x)
+}
+
+func (x *RawCiphertext) LogValue() logValue {
+	return logValueWithoutSecrets(x)
 }
 
 func (*RawCiphertext) ProtoMessage() {}
@@ -1061,6 +1101,10 @@ func (x *DecryptRequest) Reset() {
 
 func (x *DecryptRequest) String() string {
 	return stringWithoutSecrets(x)
+}
+
+func (x *DecryptRequest) LogValue() logValue {
+	return logValueWithoutSecrets(x)
 }
 
 func (*DecryptRequest) ProtoMessage() {}
@@ -1170,6 +1214,10 @@ func (x *DecryptResponse) String() string {
 	return stringWithoutSecrets(x)
 }
 
+func (x *DecryptResponse) LogValue() logValue {
+	return logValueWithoutSecrets(x)
+}
+
 func (*DecryptResponse) ProtoMessage() {}
 
 func (x *DecryptResponse) ProtoReflect() protoreflect.Message {
@@ -1240,6 +1288,11 @@ type ReEncryptRequest struct {
 	// Set if the caller has replaced `ciphertext`, such as a wrapped data key, by other means. The broker checks that it
 	// decrypts, stops counting it as outstanding, and returns no ciphertext.
 	Discard bool `protobuf:"varint,9,opt,name=discard,proto3" json:"discard,omitempty"`
+	// Set if `ciphertext` is an envelope's wrapped data key. A label in `associated_data` implies it. After a version of
+	// the key is marked compromised, the broker rewraps no data key of the versions that existed then, because the thief
+	// may know it. Nor does it rewrap one from RSA to AES, because that cannot add the label. Both fail with KEY_UNUSABLE
+	// and the cause `data-key-exposed`: replace the data key, and `discard` the old one.
+	DataKey bool `protobuf:"varint,10,opt,name=data_key,json=dataKey,proto3" json:"data_key,omitempty"`
 	// As in SignRequest. With `associated_data`, as in EncryptRequest.
 	RequestId []byte `protobuf:"bytes,14,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
 	// Waits for approval until the deadline instead of failing with APPROVAL_REQUIRED. A retry resumes the wait.
@@ -1261,6 +1314,10 @@ func (x *ReEncryptRequest) Reset() {
 
 func (x *ReEncryptRequest) String() string {
 	return stringWithoutSecrets(x)
+}
+
+func (x *ReEncryptRequest) LogValue() logValue {
+	return logValueWithoutSecrets(x)
 }
 
 func (*ReEncryptRequest) ProtoMessage() {}
@@ -1331,6 +1388,13 @@ func (x *ReEncryptRequest) GetDiscard() bool {
 	return false
 }
 
+func (x *ReEncryptRequest) GetDataKey() bool {
+	if x != nil {
+		return x.DataKey
+	}
+	return false
+}
+
 func (x *ReEncryptRequest) GetRequestId() []byte {
 	if x != nil {
 		return x.RequestId
@@ -1380,6 +1444,10 @@ func (x *ReEncryptResponse) Reset() {
 
 func (x *ReEncryptResponse) String() string {
 	return stringWithoutSecrets(x)
+}
+
+func (x *ReEncryptResponse) LogValue() logValue {
+	return logValueWithoutSecrets(x)
 }
 
 func (*ReEncryptResponse) ProtoMessage() {}
@@ -1458,6 +1526,10 @@ func (x *MacRequest) Reset() {
 
 func (x *MacRequest) String() string {
 	return stringWithoutSecrets(x)
+}
+
+func (x *MacRequest) LogValue() logValue {
+	return logValueWithoutSecrets(x)
 }
 
 func (*MacRequest) ProtoMessage() {}
@@ -1555,6 +1627,10 @@ func (x *MacResponse) String() string {
 	return stringWithoutSecrets(x)
 }
 
+func (x *MacResponse) LogValue() logValue {
+	return logValueWithoutSecrets(x)
+}
+
 func (*MacResponse) ProtoMessage() {}
 
 func (x *MacResponse) ProtoReflect() protoreflect.Message {
@@ -1620,6 +1696,10 @@ func (x *VerifyMacRequest) Reset() {
 
 func (x *VerifyMacRequest) String() string {
 	return stringWithoutSecrets(x)
+}
+
+func (x *VerifyMacRequest) LogValue() logValue {
+	return logValueWithoutSecrets(x)
 }
 
 func (*VerifyMacRequest) ProtoMessage() {}
@@ -1713,6 +1793,10 @@ func (x *VerifyMacResponse) String() string {
 	return stringWithoutSecrets(x)
 }
 
+func (x *VerifyMacResponse) LogValue() logValue {
+	return logValueWithoutSecrets(x)
+}
+
 func (*VerifyMacResponse) ProtoMessage() {}
 
 func (x *VerifyMacResponse) ProtoReflect() protoreflect.Message {
@@ -1793,6 +1877,10 @@ func (x *GenerateDataKeyRequest) Reset() {
 
 func (x *GenerateDataKeyRequest) String() string {
 	return stringWithoutSecrets(x)
+}
+
+func (x *GenerateDataKeyRequest) LogValue() logValue {
+	return logValueWithoutSecrets(x)
 }
 
 func (*GenerateDataKeyRequest) ProtoMessage() {}
@@ -1913,6 +2001,10 @@ func (x *GenerateDataKeyResponse) String() string {
 	return stringWithoutSecrets(x)
 }
 
+func (x *GenerateDataKeyResponse) LogValue() logValue {
+	return logValueWithoutSecrets(x)
+}
+
 func (*GenerateDataKeyResponse) ProtoMessage() {}
 
 func (x *GenerateDataKeyResponse) ProtoReflect() protoreflect.Message {
@@ -2002,6 +2094,10 @@ func (x *GenerateRandomRequest) String() string {
 	return stringWithoutSecrets(x)
 }
 
+func (x *GenerateRandomRequest) LogValue() logValue {
+	return logValueWithoutSecrets(x)
+}
+
 func (*GenerateRandomRequest) ProtoMessage() {}
 
 func (x *GenerateRandomRequest) ProtoReflect() protoreflect.Message {
@@ -2054,6 +2150,10 @@ func (x *GenerateRandomResponse) String() string {
 	return stringWithoutSecrets(x)
 }
 
+func (x *GenerateRandomResponse) LogValue() logValue {
+	return logValueWithoutSecrets(x)
+}
+
 func (*GenerateRandomResponse) ProtoMessage() {}
 
 func (x *GenerateRandomResponse) ProtoReflect() protoreflect.Message {
@@ -2088,9 +2188,10 @@ func (x *GenerateRandomResponse) GetLog() *LogPosition {
 }
 
 type GetPublicKeyRequest struct {
-	state   protoimpl.MessageState `protogen:"open.v1"`
-	Key     string                 `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`
-	Version uint32                 `protobuf:"varint,2,opt,name=version,proto3" json:"version,omitempty"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Key   string                 `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`
+	// A suspended version is refused with KEY_UNUSABLE, unless `passive` is set.
+	Version uint32 `protobuf:"varint,2,opt,name=version,proto3" json:"version,omitempty"`
 	// Puts every public key in `pem` instead of only the first. If the tokens cannot replicate a key, each holds its own
 	// key pair and any of them may sign. `other_jwks` is filled in either case.
 	All bool `protobuf:"varint,3,opt,name=all,proto3" json:"all,omitempty"`
@@ -2121,6 +2222,10 @@ func (x *GetPublicKeyRequest) Reset() {
 
 func (x *GetPublicKeyRequest) String() string {
 	return stringWithoutSecrets(x)
+}
+
+func (x *GetPublicKeyRequest) LogValue() logValue {
+	return logValueWithoutSecrets(x)
 }
 
 func (*GetPublicKeyRequest) ProtoMessage() {}
@@ -2236,6 +2341,10 @@ func (x *GetPublicKeyResponse) Reset() {
 
 func (x *GetPublicKeyResponse) String() string {
 	return stringWithoutSecrets(x)
+}
+
+func (x *GetPublicKeyResponse) LogValue() logValue {
+	return logValueWithoutSecrets(x)
 }
 
 func (*GetPublicKeyResponse) ProtoMessage() {}
@@ -2361,6 +2470,10 @@ func (x *ListKeysRequest) String() string {
 	return stringWithoutSecrets(x)
 }
 
+func (x *ListKeysRequest) LogValue() logValue {
+	return logValueWithoutSecrets(x)
+}
+
 func (*ListKeysRequest) ProtoMessage() {}
 
 func (x *ListKeysRequest) ProtoReflect() protoreflect.Message {
@@ -2403,6 +2516,10 @@ func (x *ListKeysResponse) Reset() {
 
 func (x *ListKeysResponse) String() string {
 	return stringWithoutSecrets(x)
+}
+
+func (x *ListKeysResponse) LogValue() logValue {
+	return logValueWithoutSecrets(x)
 }
 
 func (*ListKeysResponse) ProtoMessage() {}
@@ -2455,6 +2572,10 @@ func (x *UsableKey) Reset() {
 
 func (x *UsableKey) String() string {
 	return stringWithoutSecrets(x)
+}
+
+func (x *UsableKey) LogValue() logValue {
+	return logValueWithoutSecrets(x)
 }
 
 func (*UsableKey) ProtoMessage() {}
@@ -2543,6 +2664,10 @@ func (x *PoolKey) String() string {
 	return stringWithoutSecrets(x)
 }
 
+func (x *PoolKey) LogValue() logValue {
+	return logValueWithoutSecrets(x)
+}
+
 func (*PoolKey) ProtoMessage() {}
 
 func (x *PoolKey) ProtoReflect() protoreflect.Message {
@@ -2628,6 +2753,10 @@ func (x *ClaimKeyRequest) Reset() {
 
 func (x *ClaimKeyRequest) String() string {
 	return stringWithoutSecrets(x)
+}
+
+func (x *ClaimKeyRequest) LogValue() logValue {
+	return logValueWithoutSecrets(x)
 }
 
 func (*ClaimKeyRequest) ProtoMessage() {}
@@ -2726,6 +2855,10 @@ func (x *ClaimKeyResponse) String() string {
 	return stringWithoutSecrets(x)
 }
 
+func (x *ClaimKeyResponse) LogValue() logValue {
+	return logValueWithoutSecrets(x)
+}
+
 func (*ClaimKeyResponse) ProtoMessage() {}
 
 func (x *ClaimKeyResponse) ProtoReflect() protoreflect.Message {
@@ -2790,6 +2923,10 @@ func (x *WatchKeysRequest) Reset() {
 
 func (x *WatchKeysRequest) String() string {
 	return stringWithoutSecrets(x)
+}
+
+func (x *WatchKeysRequest) LogValue() logValue {
+	return logValueWithoutSecrets(x)
 }
 
 func (*WatchKeysRequest) ProtoMessage() {}
@@ -2862,6 +2999,10 @@ func (x *WatchKeysResponse) String() string {
 	return stringWithoutSecrets(x)
 }
 
+func (x *WatchKeysResponse) LogValue() logValue {
+	return logValueWithoutSecrets(x)
+}
+
 func (*WatchKeysResponse) ProtoMessage() {}
 
 func (x *WatchKeysResponse) ProtoReflect() protoreflect.Message {
@@ -2925,6 +3066,10 @@ func (x *WatchedKey) Reset() {
 
 func (x *WatchedKey) String() string {
 	return stringWithoutSecrets(x)
+}
+
+func (x *WatchedKey) LogValue() logValue {
+	return logValueWithoutSecrets(x)
 }
 
 func (*WatchedKey) ProtoMessage() {}
@@ -2991,8 +3136,8 @@ type WatchedVersion struct {
 	// RFC 7638 thumbprints of its public keys: usually one, several if each token has its own key pair, and none for a
 	// secret key.
 	Kids []string `protobuf:"bytes,4,rep,name=kids,proto3" json:"kids,omitempty"`
-	// The same keys as JWKs (RFC 7517). Empty if the version is compromised, destroyed or scheduled for destruction;
-	// verifiers should then discard the keys in `kids`.
+	// The same keys as JWKs (RFC 7517). Empty if the version is suspended, retired, compromised, destroyed or scheduled
+	// for destruction; verifiers should then discard the keys in `kids`.
 	Jwks []string `protobuf:"bytes,5,rep,name=jwks,proto3" json:"jwks,omitempty"`
 	// For a version in pre-activation, its earliest activation time (RFC 3339). Empty if none is scheduled.
 	UsedFrom string `protobuf:"bytes,6,opt,name=used_from,json=usedFrom,proto3" json:"used_from,omitempty"`
@@ -3015,6 +3160,10 @@ func (x *WatchedVersion) Reset() {
 
 func (x *WatchedVersion) String() string {
 	return stringWithoutSecrets(x)
+}
+
+func (x *WatchedVersion) LogValue() logValue {
+	return logValueWithoutSecrets(x)
 }
 
 func (*WatchedVersion) ProtoMessage() {}
@@ -3118,6 +3267,10 @@ func (x *ConfirmKeyVersionRequest) String() string {
 	return stringWithoutSecrets(x)
 }
 
+func (x *ConfirmKeyVersionRequest) LogValue() logValue {
+	return logValueWithoutSecrets(x)
+}
+
 func (*ConfirmKeyVersionRequest) ProtoMessage() {}
 
 func (x *ConfirmKeyVersionRequest) ProtoReflect() protoreflect.Message {
@@ -3166,6 +3319,10 @@ func (x *ConfirmKeyVersionResponse) Reset() {
 
 func (x *ConfirmKeyVersionResponse) String() string {
 	return stringWithoutSecrets(x)
+}
+
+func (x *ConfirmKeyVersionResponse) LogValue() logValue {
+	return logValueWithoutSecrets(x)
 }
 
 func (*ConfirmKeyVersionResponse) ProtoMessage() {}
@@ -3217,6 +3374,10 @@ func (x *OwnApproval) Reset() {
 
 func (x *OwnApproval) String() string {
 	return stringWithoutSecrets(x)
+}
+
+func (x *OwnApproval) LogValue() logValue {
+	return logValueWithoutSecrets(x)
 }
 
 func (*OwnApproval) ProtoMessage() {}
@@ -3332,6 +3493,10 @@ func (x *ListOwnApprovalsRequest) String() string {
 	return stringWithoutSecrets(x)
 }
 
+func (x *ListOwnApprovalsRequest) LogValue() logValue {
+	return logValueWithoutSecrets(x)
+}
+
 func (*ListOwnApprovalsRequest) ProtoMessage() {}
 
 func (x *ListOwnApprovalsRequest) ProtoReflect() protoreflect.Message {
@@ -3367,6 +3532,10 @@ func (x *ListOwnApprovalsResponse) Reset() {
 
 func (x *ListOwnApprovalsResponse) String() string {
 	return stringWithoutSecrets(x)
+}
+
+func (x *ListOwnApprovalsResponse) LogValue() logValue {
+	return logValueWithoutSecrets(x)
 }
 
 func (*ListOwnApprovalsResponse) ProtoMessage() {}
@@ -3413,6 +3582,10 @@ func (x *WithdrawOwnApprovalRequest) Reset() {
 
 func (x *WithdrawOwnApprovalRequest) String() string {
 	return stringWithoutSecrets(x)
+}
+
+func (x *WithdrawOwnApprovalRequest) LogValue() logValue {
+	return logValueWithoutSecrets(x)
 }
 
 func (*WithdrawOwnApprovalRequest) ProtoMessage() {}
@@ -3466,6 +3639,10 @@ func (x *WithdrawOwnApprovalResponse) String() string {
 	return stringWithoutSecrets(x)
 }
 
+func (x *WithdrawOwnApprovalResponse) LogValue() logValue {
+	return logValueWithoutSecrets(x)
+}
+
 func (*WithdrawOwnApprovalResponse) ProtoMessage() {}
 
 func (x *WithdrawOwnApprovalResponse) ProtoReflect() protoreflect.Message {
@@ -3513,6 +3690,10 @@ func (x *GetReceiptRequest) Reset() {
 
 func (x *GetReceiptRequest) String() string {
 	return stringWithoutSecrets(x)
+}
+
+func (x *GetReceiptRequest) LogValue() logValue {
+	return logValueWithoutSecrets(x)
 }
 
 func (*GetReceiptRequest) ProtoMessage() {}
@@ -3580,6 +3761,10 @@ func (x *GetReceiptResponse) Reset() {
 
 func (x *GetReceiptResponse) String() string {
 	return stringWithoutSecrets(x)
+}
+
+func (x *GetReceiptResponse) LogValue() logValue {
+	return logValueWithoutSecrets(x)
 }
 
 func (*GetReceiptResponse) ProtoMessage() {}
@@ -3663,6 +3848,10 @@ func (x *CitedEntry) String() string {
 	return stringWithoutSecrets(x)
 }
 
+func (x *CitedEntry) LogValue() logValue {
+	return logValueWithoutSecrets(x)
+}
+
 func (*CitedEntry) ProtoMessage() {}
 
 func (x *CitedEntry) ProtoReflect() protoreflect.Message {
@@ -3716,6 +3905,10 @@ func (x *GetTrailRequest) Reset() {
 
 func (x *GetTrailRequest) String() string {
 	return stringWithoutSecrets(x)
+}
+
+func (x *GetTrailRequest) LogValue() logValue {
+	return logValueWithoutSecrets(x)
 }
 
 func (*GetTrailRequest) ProtoMessage() {}
@@ -3783,6 +3976,10 @@ func (x *GetTrailResponse) Reset() {
 
 func (x *GetTrailResponse) String() string {
 	return stringWithoutSecrets(x)
+}
+
+func (x *GetTrailResponse) LogValue() logValue {
+	return logValueWithoutSecrets(x)
 }
 
 func (*GetTrailResponse) ProtoMessage() {}
@@ -3896,6 +4093,10 @@ func (x *SignJwtRequest) Reset() {
 
 func (x *SignJwtRequest) String() string {
 	return stringWithoutSecrets(x)
+}
+
+func (x *SignJwtRequest) LogValue() logValue {
+	return logValueWithoutSecrets(x)
 }
 
 func (*SignJwtRequest) ProtoMessage() {}
@@ -4043,6 +4244,10 @@ func (x *SignJwtResponse) String() string {
 	return stringWithoutSecrets(x)
 }
 
+func (x *SignJwtResponse) LogValue() logValue {
+	return logValueWithoutSecrets(x)
+}
+
 func (*SignJwtResponse) ProtoMessage() {}
 
 func (x *SignJwtResponse) ProtoReflect() protoreflect.Message {
@@ -4119,6 +4324,10 @@ func (x *SignCertificateRequest) Reset() {
 
 func (x *SignCertificateRequest) String() string {
 	return stringWithoutSecrets(x)
+}
+
+func (x *SignCertificateRequest) LogValue() logValue {
+	return logValueWithoutSecrets(x)
 }
 
 func (*SignCertificateRequest) ProtoMessage() {}
@@ -4275,6 +4484,10 @@ func (x *PublicKeyApplicant) String() string {
 	return stringWithoutSecrets(x)
 }
 
+func (x *PublicKeyApplicant) LogValue() logValue {
+	return logValueWithoutSecrets(x)
+}
+
 func (*PublicKeyApplicant) ProtoMessage() {}
 
 func (x *PublicKeyApplicant) ProtoReflect() protoreflect.Message {
@@ -4363,6 +4576,10 @@ func (x *SubjectAttribute) String() string {
 	return stringWithoutSecrets(x)
 }
 
+func (x *SubjectAttribute) LogValue() logValue {
+	return logValueWithoutSecrets(x)
+}
+
 func (*SubjectAttribute) ProtoMessage() {}
 
 func (x *SubjectAttribute) ProtoReflect() protoreflect.Message {
@@ -4415,6 +4632,10 @@ func (x *SignCertificateResponse) Reset() {
 
 func (x *SignCertificateResponse) String() string {
 	return stringWithoutSecrets(x)
+}
+
+func (x *SignCertificateResponse) LogValue() logValue {
+	return logValueWithoutSecrets(x)
 }
 
 func (*SignCertificateResponse) ProtoMessage() {}
@@ -4489,6 +4710,10 @@ func (x *SignDsseRequest) Reset() {
 
 func (x *SignDsseRequest) String() string {
 	return stringWithoutSecrets(x)
+}
+
+func (x *SignDsseRequest) LogValue() logValue {
+	return logValueWithoutSecrets(x)
 }
 
 func (*SignDsseRequest) ProtoMessage() {}
@@ -4594,6 +4819,10 @@ func (x *SignDsseResponse) String() string {
 	return stringWithoutSecrets(x)
 }
 
+func (x *SignDsseResponse) LogValue() logValue {
+	return logValueWithoutSecrets(x)
+}
+
 func (*SignDsseResponse) ProtoMessage() {}
 
 func (x *SignDsseResponse) ProtoReflect() protoreflect.Message {
@@ -4677,6 +4906,10 @@ func (x *SignSshCertificateRequest) Reset() {
 
 func (x *SignSshCertificateRequest) String() string {
 	return stringWithoutSecrets(x)
+}
+
+func (x *SignSshCertificateRequest) LogValue() logValue {
+	return logValueWithoutSecrets(x)
 }
 
 func (*SignSshCertificateRequest) ProtoMessage() {}
@@ -4817,6 +5050,10 @@ func (x *SignSshCertificateResponse) Reset() {
 
 func (x *SignSshCertificateResponse) String() string {
 	return stringWithoutSecrets(x)
+}
+
+func (x *SignSshCertificateResponse) LogValue() logValue {
+	return logValueWithoutSecrets(x)
 }
 
 func (*SignSshCertificateResponse) ProtoMessage() {}
@@ -4975,7 +5212,7 @@ const file_lastmile_v1_key_use_proto_rawDesc = "" +
 	"\aversion\x18\x02 \x01(\rR\aversion\x12*\n" +
 	"\x03log\x18\x03 \x01(\v2\x18.lastmile.v1.LogPositionR\x03log\x12)\n" +
 	"\x10sealed_plaintext\x18\x04 \x01(\tR\x0fsealedPlaintext\x128\n" +
-	"\x18encryption_context_bound\x18\x06 \x01(\bR\x16encryptionContextBound\"\xb6\x04\n" +
+	"\x18encryption_context_bound\x18\x06 \x01(\bR\x16encryptionContextBound\"\xd1\x04\n" +
 	"\x10ReEncryptRequest\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x1e\n" +
 	"\n" +
@@ -4985,7 +5222,9 @@ const file_lastmile_v1_key_use_proto_rawDesc = "" +
 	"\x12encryption_context\x18\x06 \x03(\v24.lastmile.v1.ReEncryptRequest.EncryptionContextEntryR\x11encryptionContext\x12,\n" +
 	"\x03raw\x18\a \x01(\v2\x1a.lastmile.v1.RawCiphertextR\x03raw\x124\n" +
 	"\x16add_encryption_context\x18\b \x01(\bR\x14addEncryptionContext\x12\x18\n" +
-	"\adiscard\x18\t \x01(\bR\adiscard\x12\x1d\n" +
+	"\adiscard\x18\t \x01(\bR\adiscard\x12\x19\n" +
+	"\bdata_key\x18\n" +
+	" \x01(\bR\adataKey\x12\x1d\n" +
 	"\n" +
 	"request_id\x18\x0e \x01(\fR\trequestId\x12*\n" +
 	"\x11wait_for_approval\x18\x0f \x01(\bR\x0fwaitForApproval\x12\x1c\n" +

@@ -2,6 +2,8 @@
 package lastmilev1
 
 import (
+	"log/slog"
+
 	"google.golang.org/protobuf/encoding/prototext"
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/reflect/protoreflect"
@@ -12,6 +14,14 @@ func stringWithoutSecrets(message proto.Message) string {
 	shown := proto.Clone(message)
 	clearSecrets(shown.ProtoReflect())
 	return prototext.MarshalOptions{}.Format(shown)
+}
+
+// logValue spares the generated files an import.
+type logValue = slog.Value
+
+// logValueWithoutSecrets is every message's LogValue method. Without it, slog's JSON handler would write all fields.
+func logValueWithoutSecrets(message proto.Message) logValue {
+	return slog.StringValue(stringWithoutSecrets(message))
 }
 
 func clearSecrets(message protoreflect.Message) {

@@ -1,8 +1,12 @@
 import array
+import collections
 import hashlib
+import http
+import math
 import threading
 import time
-from concurrent.futures import ThreadPoolExecutor
+import types
+from concurrent.futures import Future, ThreadPoolExecutor
 from unittest import mock
 
 from cryptography.hazmat.primitives import hashes
@@ -37,12 +41,12 @@ class RequestTest(InstanceTest):
 
     def test_fetches_a_public_key_passively_or_with_the_next_version(self):
         broker = self.broker()
-        fields = {"jwk": "a", "other_jwks": ["b"], "next_version": 2, "next_jwks": ["c"]}
+        fields = {"jwk": "a", "next_version": 2, "next_jwks": ["b", "c"]}
         broker.answers["GetPublicKey"] = lambda *_: fields
         client = self.connect(broker)
         client.get_public_key("k", passive=True)
         key = client.get_public_key("k", with_next=True)
-        self.assertEqual((key.jwks, key.next_version, key.next_jwks), (("a", "b"), 2, ("c",)))
+        self.assertEqual((key.jwks, key.next_version, key.next_jwks), (("a",), 2, ("b", "c")))
         self.assertEqual([(sent.passive, sent.with_next) for _, sent in broker.calls], [(True, False), (False, True)])
 
     def test_returns_a_whole_key_set_or_an_error(self):
@@ -129,12 +133,78 @@ class RequestTest(InstanceTest):
         self.assertRaisesRegex(TypeError, "aad", client.encrypt, "k", b"p", aad=b"a")
         self.assertEqual(broker.calls, [])
 
-    def test_results_hide_secrets_and_a_mismatch_is_false(self):
+    def test_results_hide_secrets(self):
         broker = self.broker()
         broker.answers["Decrypt"] = broker.answers["GenerateDataKey"] = lambda *_: {"plaintext": b"hunter2"}
         client = self.connect(broker)
         self.assertNotIn("hunter2", repr([client.decrypt("k", b"c"), client.generate_data_key("k")]))
-        self.assertFalse(client.verify("k", b"m", signature=b"s"))
+
+    def test_returns_only_for_a_valid_signature_or_mac(self):
+        broker = self.broker()
+        broker.answers["Verify"] = broker.answers["VerifyMac"] = lambda request, _: {
+            "valid": request.key == "valid",
+            "versions_untried": request.key == "untried",
+            "version": 3,
+        }
+        client = self.connect(broker)
+        self.assertEqual(client.verify("valid", b"m", signature=b"s"), lastmile.Verification(True, 3, False))
+        for verify in (
+            lambda key: client.verify(key, b"m", signature=b"s"),
+            lambda key: client.verify_mac(key, b"m", mac=b"s"),
+            lambda key: client.call("Verify", api.VerifyRequest(key=key)),
+        ):
+            self.assertTrue(verify("valid").valid)
+            error = self.fails("VERIFICATION_FAILED", verify, "forged", performed="yes")
+            self.assertEqual(error.metadata, {"version": "3"})
+            self.fails("VERIFICATION_INCOMPLETE", verify, "untried", performed="yes")
+
+    def test_exports_no_single_key_for_several(self):
+        broker = self.broker()
+        broker.answers["GetPublicKey"] = lambda *_: {"version": 3, "jwk": "a", "other_jwks": ["b"], "key_set": "{}"}
+        client = self.connect(broker)
+        self.assertIn("k@3 has 2 key pairs", self.fails("REQUEST_INVALID", client.get_public_key, "k").message)
+        self.assertEqual(client.get_public_key("k", all=True).jwks, ("a", "b"))
+        self.assertTrue(broker.calls[-1][1].all)
+        self.assertEqual(client.get_key_set("k").jwks, "{}")
+
+    def test_refuses_claims_that_json_would_lose_or_change(self):
+        class Repeating(dict):
+            def items(self):
+                return [("a", 1), ("a", 2)]
+
+        broker = self.broker()
+        client = self.connect(broker)
+        circle = []
+        circle.append(circle)
+        named = collections.namedtuple("Named", "role")("hunter2")
+        values = [{"hunter2"}, math.nan, -math.inf, {1: "a"}, {None: "a"}, Repeating(), named, Future(), iter("a")]
+        for value in values:
+            claims = {"scope": [value]}
+            for keywords in ({"claims": claims, "lifetime_seconds": 1}, {"payload": claims}):
+                message = self.fails("REQUEST_INVALID", client.sign_jwt, "k", **keywords).message
+                self.assertIn(".scope[0]`", message)
+                self.assertNotIn("hunter2", message)
+        for claims in (set(), "", [("a", 1), ("a", 2)], {1: "a"}, {"a": circle}, {"a": "\ud800"}):
+            self.fails("REQUEST_INVALID", client.sign_jwt, "k", claims, lifetime_seconds=1)
+        for pairs in ({"a": "1", b"a": "2"}, Repeating(a="1")):
+            self.fails("REQUEST_INVALID", client.encrypt, "k", b"p", encryption_context=pairs)
+        self.assertEqual(broker.calls, [])
+
+    def test_signs_claims_that_json_keeps(self):
+        broker = self.broker()
+        shared = ("é", None, True)
+        claims = {http.HTTPMethod.GET: http.HTTPStatus.OK, "a": shared, "b": types.MappingProxyType({"c": shared})}
+        self.connect(broker).sign_jwt("k", claims, lifetime_seconds=1)
+        self.assertEqual(
+            broker.calls[0][1].claims.decode(), '{"GET":200,"a":["é",null,true],"b":{"c":["é",null,true]}}'
+        )
+
+    def test_refuses_an_unknown_keyword_in_every_call(self):
+        broker = self.broker()
+        client = self.connect(broker)
+        for name in ("sign", "encrypt", "decrypt", "re_encrypt", "seal", "open", "rewrap", "mac"):
+            self.assertRaisesRegex(TypeError, "aad", getattr(client, name), "k", b"p", aad=b"a")
+        self.assertEqual(broker.calls, [])
 
 
 class AttestationTest(InstanceTest):

@@ -63,8 +63,9 @@ class EnvelopeTest(InstanceTest):
         self.fake = self.broker()
         self.fake.answers["Decrypt"] = decrypt
         self.client = self.connect(self.fake)
-        self.strict = lastmile.connect("app", instance=self.instance, timeout=TIMEOUT, refuse_aes_envelope_v3=True)
-        self.addCleanup(self.strict.close)
+        options = {"allow_aes_envelope_v3": True, "refuse_aes_envelope_v3": True}
+        self.allowing = lastmile.connect("app", instance=self.instance, timeout=TIMEOUT, **options)
+        self.addCleanup(self.allowing.close)
 
     def wrap_as(self, wrapped, data_key=bytes(32)):
         algorithm = "RSA-OAEP-256" if wrapped[6] == 2 else "A256GCM"
@@ -76,7 +77,7 @@ class EnvelopeTest(InstanceTest):
     def test_opens_the_valid_vectors_and_rejects_the_others(self):
         self.assertGreater(len(VECTORS), 80)
         for name, vector in VECTORS.items():
-            client = self.strict if vector.get("refuseAesEnvelopeV3") else self.client
+            client = self.client if vector.get("refuseAesEnvelopeV3") else self.allowing
             with self.subTest(name):
                 try:
                     outcome = hashlib.sha256(client.open("k", input_of(name), **binding_of(name)).plaintext).hexdigest()
@@ -96,20 +97,30 @@ class EnvelopeTest(InstanceTest):
             self.assertEqual(self.fake.requests("GenerateDataKey")[-1].associated_data, unwrapped.associated_data)
 
     def test_a_rewrap_replaces_only_the_wrapped_key(self):
-        for name in ("envelope 2", "envelope 3", "envelope 4"):
+        for name in ("envelope 2", "envelope 4"):
             expected = input_of(f"{name}, rewrapped")
             self.wrap_as(read_header(expected).wrapped)
             self.assertEqual(self.client.rewrap("k", input_of(name), **binding_of(name)).ciphertext, expected)
             self.assertEqual(len(unwrap(self.fake.requests("ReEncrypt")[-1])), 32)
 
-    def test_refuses_a_rewrap_whose_result_it_could_not_open(self):
-        self.wrap_as(AES)
-        for name in ("envelope 1", "envelope 3", "envelope 3, RSA"):
-            self.fails("CIPHERTEXT_REJECTED", self.strict.rewrap, "k", input_of(name))
-        self.assertEqual(self.fake.requests("ReEncrypt"), [])
+    def test_a_rewrap_declares_a_data_key_but_no_other_ciphertext(self):
         self.wrap_as(RSA)
-        self.fake.answers["ReEncrypt"] = lambda *_: {"ciphertext": AES}
-        self.fails("CIPHERTEXT_REJECTED", self.strict.rewrap, "k", input_of("envelope 3, RSA"), performed="yes")
+        for value in (input_of("envelope 2"), input_of("envelope 3, RSA"), input_of("envelope 4"), AES):
+            self.client.rewrap("k", value)
+        self.assertEqual([sent.data_key for sent in self.fake.requests("ReEncrypt")], [True, True, True, False])
+
+    def test_opens_aes_version_3_only_if_allowed_and_never_rewraps_it(self):
+        for operation in (self.client.open, self.client.rewrap, self.allowing.rewrap):
+            message = self.fails("CIPHERTEXT_REJECTED", operation, "k", input_of("envelope 3")).message
+            self.assertIn("`lastmile re-encrypt --new-data-key --allow-aes-envelope-v3`", message)
+            self.assertIn("allow_aes_envelope_v3=True", message)
+        self.assertEqual(self.fake.calls, [])
+        self.fails("REQUEST_INVALID", lastmile.connect, "app", instance=self.instance, allow_aes_envelope_v3="false")
+
+    def test_refuses_a_rewrap_whose_result_a_reader_would_refuse(self):
+        self.wrap_as(AES)
+        self.fails("CIPHERTEXT_REJECTED", self.client.rewrap, "k", input_of("envelope 1"))
+        self.fails("CIPHERTEXT_REJECTED", self.allowing.rewrap, "k", input_of("envelope 3, RSA"), performed="yes")
 
     def test_follows_a_change_of_the_keys_type(self):
         def sealed_version():

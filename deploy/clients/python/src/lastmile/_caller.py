@@ -72,6 +72,7 @@ class Caller:
             raise LastmileError("PROTOCOL_MISMATCH", "the broker ignored the encryption context", "yes")
         if getattr(request, "with_previous", False) and not response.key_set:
             raise LastmileError("PROTOCOL_MISMATCH", "the broker returned no key set")
+        _check_verdict(response)
         return response
 
     def _attempt(self, method: str, request: Message, deadline: float) -> Any:
@@ -79,6 +80,18 @@ class Caller:
         if cancelled is not None and cancelled.is_set():
             raise _Abandoned
         return self._transport.attempt(f"KeyUse/{method}", request, getattr(api, f"{method}Response"), deadline)
+
+
+def _check_verdict(response: Message) -> None:
+    """Raises if the response says that a signature or a MAC is not valid."""
+    if not isinstance(response, api.VerifyResponse | api.VerifyMacResponse) or response.valid:
+        return
+    subject = "MAC" if isinstance(response, api.VerifyMacResponse) else "signature"
+    metadata = {"version": str(response.version)}
+    if response.versions_untried:
+        message = f"no key version that the broker tried matches the {subject}, but it left others untried"
+        raise LastmileError("VERIFICATION_INCOMPLETE", f"{message}: set `version`", "yes", metadata)
+    raise LastmileError("VERIFICATION_FAILED", f"the {subject} is not valid", "yes", metadata)
 
 
 class _Abandoned(Exception):

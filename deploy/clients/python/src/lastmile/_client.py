@@ -36,6 +36,7 @@ def connect(
     instance: str | os.PathLike[str] | None = None,
     timeout: float = 5.0,
     x509_source: X509Source | None = None,
+    allow_aes_envelope_v3: bool = False,
     refuse_aes_envelope_v3: bool = False,
 ) -> Client:
     """Returns a client for a client profile. The first call dials.
@@ -47,17 +48,22 @@ def connect(
             only that exists.
         timeout: The default number of seconds for a call, including its retries.
         x509_source: py-spiffe's source of the SVID and trust bundle, in place of files. The caller closes it.
-        refuse_aes_envelope_v3: Makes `open` and `rewrap` reject an envelope of version 3 under an AES key.
+        allow_aes_envelope_v3: Lets `open` read envelopes of version 3 under an AES key, which can be forged, until the
+            stored ones are converted.
+        refuse_aes_envelope_v3: Has no effect.
 
     Raises:
         LastmileError: REQUEST_INVALID for a bad client profile, or SVID_MISSING or SVID_INVALID for its files.
     """
+    # The string "false", as from an environment variable, would count as true.
+    if not isinstance(allow_aes_envelope_v3, bool):
+        raise invalid_request("`allow_aes_envelope_v3` must be True or False")
     if isinstance(profile, str):
         settings = read_profile(profile, instance, has_source=x509_source is not None)
     else:
         settings = profile_from_code(profile, instance, has_source=x509_source is not None)
     transport = Transport(settings, open_identity(settings, x509_source))
-    return Client(transport, checked_timeout(timeout), refuse_aes_envelope_v3)
+    return Client(transport, checked_timeout(timeout), allow_aes_envelope_v3)
 
 
 class Client:
@@ -67,11 +73,11 @@ class Client:
     0 selects the active one, and a key with only one algorithm needs no `algorithm`.
     """
 
-    def __init__(self, transport: Transport, timeout: float, refuse_aes_envelope_v3: bool = False) -> None:
+    def __init__(self, transport: Transport, timeout: float, allow_aes_envelope_v3: bool = False) -> None:
         self._transport = transport
         self._caller = Caller(transport, timeout)
         self._call = self._caller.call
-        self._refuses_aes_v3 = refuse_aes_envelope_v3
+        self._allows_aes_v3 = allow_aes_envelope_v3
         self._envelope_versions: dict[str, int] = {}
 
     def __enter__(self) -> Self:
@@ -115,7 +121,12 @@ class Client:
         version: int = 0,
         **options: Unpack[CallOptions],
     ) -> Verification:
-        """Verifies a signature, also of an older version. An invalid one gives a false result, not an error."""
+        """Verifies a signature, also of an older version.
+
+        Raises:
+            LastmileError: VERIFICATION_FAILED if it is not valid, or VERIFICATION_INCOMPLETE if older versions were
+                left untried.
+        """
         fields = content_field(message, digest) | {"signature": signature, "signature_format": _format(der)}
         response = self._call("Verify", options, key=key, algorithm=algorithm, version=version, **fields)
         return Verification(response.valid, response.version, response.versions_untried)
@@ -220,7 +231,10 @@ class Client:
         encryption_context: Mapping[str, str] | None = None,
         **options: Unpack[CallOptions],
     ) -> Ciphertext:
-        """Moves the output of `seal` or `encrypt` to the active version. It neither reads nor checks sealed data."""
+        """Moves the output of `seal` or `encrypt` to the active version. It neither reads nor checks sealed data.
+
+        If a thief may know an envelope's data key, it fails with KEY_UNUSABLE: call `open` and then `seal`.
+        """
         call = self._envelope_call(key, associated_data, encryption_context, options)
         return call.rewrap(checked_bytes(ciphertext, "ciphertext"))
 
@@ -256,7 +270,7 @@ class Client:
         version: int = 0,
         **options: Unpack[CallOptions],
     ) -> Verification:
-        """Verifies an HMAC, also of an older version. A mismatch gives a false result, not an error."""
+        """Verifies an HMAC, also of an older version, with the errors of `verify`."""
         response = self._call(
             "VerifyMac", options, key=key, message=message, mac=mac, algorithm=algorithm, version=version
         )
@@ -269,16 +283,23 @@ class Client:
         version: int = 0,
         passive: bool = False,
         with_next: bool = False,
+        all: bool = False,
         timeout: float | None = None,
     ) -> PublicKey:
         """Returns a public key, and makes the caller a consumer for which a rotation waits.
 
         Set `with_next` if you also accept `next_jwks`, or `passive` if you do not verify with the result.
         A verifier of JWTs needs `get_key_set`, which also has the previous versions.
+        A version with a key pair on each token needs `all`.
         """
-        fields = {"key": key, "version": version, "passive": passive, "with_next": with_next}
+        fields = {"key": key, "version": version, "passive": passive, "with_next": with_next, "all": all}
         response = self._call("GetPublicKey", {"timeout": timeout}, **fields)
         jwks = (response.jwk, *response.other_jwks)
+        if len(jwks) > 1 and not all:
+            raise invalid_request(
+                f"{key}@{response.version} has {len(jwks)} key pairs, one on each token, so one public key verifies "
+                "only some of its signatures: use `get_key_set`, or set `all`"
+            )
         upcoming = (response.next_version, tuple(response.next_jwks))
         return PublicKey(response.pem, response.kid, jwks, tuple(response.algorithms), response.version, *upcoming)
 
@@ -310,7 +331,7 @@ class Client:
         return EnvelopeCall(
             caller=self._caller,
             versions=self._envelope_versions,
-            refuses_aes_v3=self._refuses_aes_v3,
+            allows_aes_v3=self._allows_aes_v3,
             key=key,
             associated_data=checked_bytes(associated_data, "associated_data"),
             encryption_context=encryption_context or {},

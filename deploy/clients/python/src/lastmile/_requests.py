@@ -1,7 +1,6 @@
 """Defines the options of a call, and builds requests without quoting a bad value in an error."""
 
 import dataclasses
-import json
 import math
 import secrets
 from collections.abc import Buffer, Mapping
@@ -11,6 +10,7 @@ from google.protobuf.descriptor import FieldDescriptor
 from google.protobuf.message import Message
 
 from lastmile._errors import invalid_request
+from lastmile._json import checked_members, json_object
 
 type BytesLike = Buffer
 
@@ -65,17 +65,10 @@ def jwt_fields(
     if payload is None:
         if claims is None or lifetime_seconds is None:
             raise invalid_request("give either `claims` and `lifetime_seconds`, or `payload`")
-        return {"claims": _json(claims, "claims"), "lifetime_seconds": lifetime_seconds}
+        return {"claims": json_object(claims, "claims"), "lifetime_seconds": lifetime_seconds}
     if claims is not None or lifetime_seconds is not None:
         raise invalid_request("`payload` has its own claims and times: omit `claims` and `lifetime_seconds`")
-    return {"payload": _json(payload, "payload") if isinstance(payload, Mapping) else payload}
-
-
-def _json(members: Mapping[str, object], name: str) -> bytes:
-    try:
-        return json.dumps(dict(members), ensure_ascii=False, allow_nan=False, separators=(",", ":")).encode()
-    except (TypeError, ValueError):
-        raise invalid_request(f"`{name}` must be a mapping that JSON can represent") from None
+    return {"payload": json_object(payload, "payload") if isinstance(payload, Mapping) else payload}
 
 
 def content_field(message: BytesLike | None, digest: BytesLike | None) -> dict[str, Any]:
@@ -97,6 +90,9 @@ def fill(request: Message, fields: dict[str, Any], options: CallOptions) -> None
             raise invalid_request(f"`{name}` must not be None")
         if request.DESCRIPTOR.fields_by_name[name].type == FieldDescriptor.TYPE_BYTES:
             value = checked_bytes(value, name)
+        # Protobuf would keep one value of a name that is repeated, or is given both as bytes and as a string.
+        if name == "encryption_context":
+            value = checked_members(value, name)
         try:
             request.MergeFrom(type(request)(**{name: value}))
         except (TypeError, ValueError, AttributeError):

@@ -28,10 +28,7 @@ class Signature:
 
 @dataclass(frozen=True)
 class Verification:
-    """The result of `Client.verify` and `Client.verify_mac`. It is true only if `valid` is.
-
-    `versions_untried` says that an older version was not tried. Name that version to try it.
-    """
+    """The result of `Client.verify` and `Client.verify_mac`. Any other verdict than `valid` is an error."""
 
     valid: bool
     version: int
@@ -91,7 +88,7 @@ class Mac:
 class PublicKey:
     """The result of `Client.get_public_key`.
 
-    If each token has its own key pair, any of them may sign. `pem` and `kid` then describe the first of `jwks`.
+    With `all`, `pem` and `jwks` have each token's key, and `kid` describes the first.
     `next_version` is the version in pre-activation, or 0, and `next_jwks` has its keys.
     """
 

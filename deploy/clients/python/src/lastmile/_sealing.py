@@ -18,6 +18,11 @@ from lastmile._results import Ciphertext, Plaintext, log_position
 _MAX_DIRECT_BYTES = 128 * 1024
 # The broker refuses a label for an RSA key with the first, and `_seal_as` an AES key without one with the second.
 _OTHER_KEY_TYPE_REASONS = ("REQUEST_INVALID", "KEY_UNUSABLE")
+_AES_V3_REFUSAL = (
+    "it is an envelope of version 3 under an AES key, which can be forged. If you stored such envelopes, convert them "
+    "with `lastmile re-encrypt --new-data-key --allow-aes-envelope-v3`, and read them meanwhile with "
+    "`allow_aes_envelope_v3=True`"
+)
 _DENIAL_HINTS = {
     "GenerateDataKey": "`seal` needs the operation generate-data-key",
     "Decrypt": "`open` needs the operation decrypt",
@@ -31,7 +36,7 @@ class EnvelopeCall:
 
     caller: Caller
     versions: dict[str, int]
-    refuses_aes_v3: bool
+    allows_aes_v3: bool
     key: str
     associated_data: bytes
     encryption_context: Mapping[str, str]
@@ -58,7 +63,7 @@ class EnvelopeCall:
     def open(self, value: bytes) -> Plaintext:
         """Also reads a direct ciphertext."""
         with self._rejecting("open"):
-            header = self._accepted_header(value)
+            header = _accepted_header(value, allows_aes_v3=self.allows_aes_v3)
             response = self._use_stored("Decrypt", value, header)
             plaintext = response.plaintext
             if header is not None:
@@ -71,15 +76,13 @@ class EnvelopeCall:
     def rewrap(self, value: bytes) -> Ciphertext:
         """Keeps the frames and the envelope version. Also re-encrypts a direct ciphertext."""
         with self._rejecting("rewrap"):
-            header = self._accepted_header(value)
-            if header is not None:
-                self._check_rewrap(header)
-            response = self._use_stored("ReEncrypt", value, header)
+            header = _accepted_header(value, allows_aes_v3=False)
+            if header is not None and header.version == 1:
+                raise EnvelopeError("an envelope of version 1 needs a new data key: call `open` and then `seal`")
+            response = self._use_stored("ReEncrypt", value, header, data_key=header is not None)
             rewrapped = response.ciphertext
             if header is not None:
-                new_header = dataclasses.replace(header, wrapped=rewrapped)
-                self._check_accepted(new_header)
-                rewrapped = bytes(new_header) + envelope.frames_of(value, header)
+                rewrapped = _rewrapped_header(header, rewrapped) + envelope.frames_of(value, header)
         return Ciphertext(rewrapped, response.version, log_position(response))
 
     def _look_up_version(self) -> int:
@@ -103,38 +106,11 @@ class EnvelopeCall:
         sealed = envelope.seal_envelope(version, key.plaintext, key.wrapped, self.associated_data, plaintext)
         return Ciphertext(sealed, key.version, log_position(key))
 
-    def _accepted_header(self, value: bytes) -> Header | None:
-        """Returns None for what may be a direct ciphertext."""
-        header = envelope.read_header(value)
-        if header is not None:
-            self._check_accepted(header)
-            return header
-        if advice := right_call_for(value):
-            raise EnvelopeError(advice)
-        if len(value) > _MAX_DIRECT_BYTES:
-            raise EnvelopeError("it is not an envelope, and is too long for a direct ciphertext")
-        return None
-
-    def _check_accepted(self, header: Header) -> None:
-        if self.refuses_aes_v3 and envelope.is_aes_v3(header.version, header.wrapped):
-            raise EnvelopeError(
-                "this reader refuses envelopes of version 3 under an AES key: this one was not converted, or is forged"
-            )
-
-    def _check_rewrap(self, header: Header) -> None:
-        """Runs before the request, after which `keys outstanding` no longer counts the stored value."""
-        if header.version == 1:
-            raise EnvelopeError("an envelope of version 1 needs a new data key: call `open` and then `seal`")
-        if not self.refuses_aes_v3 or header.version != 3:
-            return
-        if self._look_up_version() == 4:
-            raise EnvelopeError("this reader would refuse version 3 under the AES key: call `open` and then `seal`")
-
-    def _use_stored(self, method: str, value: bytes, header: Header | None) -> Any:
+    def _use_stored(self, method: str, value: bytes, header: Header | None, **fields: Any) -> Any:
         if header is None:
-            return self._use(method, ciphertext=value, associated_data=self.associated_data)
+            return self._use(method, ciphertext=value, associated_data=self.associated_data, **fields)
         label = envelope.wrapping_data(header.version, self.associated_data)
-        return self._use(method, ciphertext=header.wrapped, associated_data=label)
+        return self._use(method, ciphertext=header.wrapped, associated_data=label, **fields)
 
     def _use(self, method: str, **fields: Any) -> Any:
         try:
@@ -157,3 +133,26 @@ class EnvelopeCall:
         except EnvelopeError as error:
             message = f"cannot {verb} the ciphertext: {error}"
             raise LastmileError("CIPHERTEXT_REJECTED", message, self._performed) from None
+
+
+def _accepted_header(value: bytes, *, allows_aes_v3: bool) -> Header | None:
+    """Returns None for what may be a direct ciphertext."""
+    header = envelope.read_header(value)
+    if header is not None:
+        if envelope.is_aes_v3(header.version, header.wrapped) and not allows_aes_v3:
+            raise EnvelopeError(_AES_V3_REFUSAL)
+        return header
+    if advice := right_call_for(value):
+        raise EnvelopeError(advice)
+    if len(value) > _MAX_DIRECT_BYTES:
+        raise EnvelopeError("it is not an envelope, and is too long for a direct ciphertext")
+    return None
+
+
+def _rewrapped_header(header: Header, wrapped: bytes) -> bytes:
+    """The result replaces the stored value, and a broker that ignores `data_key` does not check the key's type."""
+    if envelope.is_aes_v3(header.version, wrapped):
+        raise EnvelopeError(
+            "its key changed from RSA to AES: replace its data key with `lastmile re-encrypt --new-data-key`"
+        )
+    return bytes(dataclasses.replace(header, wrapped=wrapped))

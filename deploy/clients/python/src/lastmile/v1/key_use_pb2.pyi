@@ -218,7 +218,7 @@ class DecryptResponse(_message.Message):
     def __init__(self, plaintext: _Optional[bytes] = ..., version: _Optional[int] = ..., log: _Optional[_Union[_common_pb2.LogPosition, _Mapping]] = ..., sealed_plaintext: _Optional[str] = ..., encryption_context_bound: bool = ...) -> None: ...
 
 class ReEncryptRequest(_message.Message):
-    __slots__ = ("key", "ciphertext", "associated_data", "encryption_context", "raw", "add_encryption_context", "discard", "request_id", "wait_for_approval", "emergency", "context")
+    __slots__ = ("key", "ciphertext", "associated_data", "encryption_context", "raw", "add_encryption_context", "discard", "data_key", "request_id", "wait_for_approval", "emergency", "context")
     class EncryptionContextEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -233,6 +233,7 @@ class ReEncryptRequest(_message.Message):
     RAW_FIELD_NUMBER: _ClassVar[int]
     ADD_ENCRYPTION_CONTEXT_FIELD_NUMBER: _ClassVar[int]
     DISCARD_FIELD_NUMBER: _ClassVar[int]
+    DATA_KEY_FIELD_NUMBER: _ClassVar[int]
     REQUEST_ID_FIELD_NUMBER: _ClassVar[int]
     WAIT_FOR_APPROVAL_FIELD_NUMBER: _ClassVar[int]
     EMERGENCY_FIELD_NUMBER: _ClassVar[int]
@@ -244,11 +245,12 @@ class ReEncryptRequest(_message.Message):
     raw: RawCiphertext
     add_encryption_context: bool
     discard: bool
+    data_key: bool
     request_id: bytes
     wait_for_approval: bool
     emergency: bool
     context: _common_pb2.RequestContext
-    def __init__(self, key: _Optional[str] = ..., ciphertext: _Optional[bytes] = ..., associated_data: _Optional[bytes] = ..., encryption_context: _Optional[_Mapping[str, str]] = ..., raw: _Optional[_Union[RawCiphertext, _Mapping]] = ..., add_encryption_context: bool = ..., discard: bool = ..., request_id: _Optional[bytes] = ..., wait_for_approval: bool = ..., emergency: bool = ..., context: _Optional[_Union[_common_pb2.RequestContext, _Mapping]] = ...) -> None: ...
+    def __init__(self, key: _Optional[str] = ..., ciphertext: _Optional[bytes] = ..., associated_data: _Optional[bytes] = ..., encryption_context: _Optional[_Mapping[str, str]] = ..., raw: _Optional[_Union[RawCiphertext, _Mapping]] = ..., add_encryption_context: bool = ..., discard: bool = ..., data_key: bool = ..., request_id: _Optional[bytes] = ..., wait_for_approval: bool = ..., emergency: bool = ..., context: _Optional[_Union[_common_pb2.RequestContext, _Mapping]] = ...) -> None: ...
 
 class ReEncryptResponse(_message.Message):
     __slots__ = ("ciphertext", "version", "log", "encryption_context_bound")

@@ -22,7 +22,7 @@ public final class ClientBuilder {
   private Supplier<Profile> profile;
   private Path instance;
   private Duration defaultDeadline = Duration.ofSeconds(5);
-  private boolean refusesAesV3;
+  private boolean allowsAesV3;
 
   ClientBuilder() {}
 
@@ -60,9 +60,17 @@ public final class ClientBuilder {
     return this;
   }
 
-  /** Rejects envelopes of version 3 under an AES key. Convert the stored ones first. */
+  /**
+   * Lets {@code open} read envelopes of version 3 under an AES key, which can be forged, until the
+   * stored ones are converted.
+   */
+  public ClientBuilder allowAesEnvelopeV3() {
+    allowsAesV3 = true;
+    return this;
+  }
+
+  /** Has no effect. */
   public ClientBuilder refuseAesEnvelopeV3() {
-    refusesAesV3 = true;
     return this;
   }
 
@@ -75,7 +83,7 @@ public final class ClientBuilder {
   LastmileClient connect(Profile settings, Identity identity) {
     WarmUp.run(settings);
     Transport transport = new Transport(new Connections(settings, identity), defaultDeadline);
-    return new LastmileClient(transport, new Sealer(transport, refusesAesV3));
+    return new LastmileClient(transport, new Sealer(transport, allowsAesV3));
   }
 
   Profile loadProfile() {

@@ -5,6 +5,7 @@ import static com.google.protobuf.ByteString.copyFrom;
 import com.google.protobuf.Message;
 import java.nio.file.Path;
 import java.time.Duration;
+import java.util.Arrays;
 import java.util.List;
 import lastmile.client.Results.DataKey;
 import lastmile.client.Results.Decrypted;
@@ -92,7 +93,10 @@ public final class LastmileClient implements AutoCloseable {
     return sign(SignRequest.newBuilder().setKey(key).setDigest(copyFrom(digest)), options);
   }
 
-  /** Verifies a message's signature. A wrong signature is not an error: check {@code valid}. */
+  /**
+   * Verifies a message's signature. One that is not valid is the error VERIFICATION_FAILED. If
+   * older key versions were left untried, the error is VERIFICATION_INCOMPLETE.
+   */
   public Verified verify(String key, byte[] message, byte[] signature, Option... options) {
     return verify(
         VerifyRequest.newBuilder().setKey(key).setMessage(copyFrom(message)), signature, options);
@@ -159,7 +163,8 @@ public final class LastmileClient implements AutoCloseable {
 
   /**
    * Moves an input of {@link #open} to the key's active version. An envelope's data is neither
-   * decrypted nor checked. The rule must allow {@code re-encrypt}.
+   * decrypted nor checked. The rule must allow {@code re-encrypt}. If a thief may know the data
+   * key, the call fails with KEY_UNUSABLE: call {@link #open}, then {@link #seal}.
    */
   public Sealed rewrap(String key, byte[] ciphertext, Option... options) {
     return sealer.start(key, options).rewrap(copyFrom(ciphertext));
@@ -217,7 +222,7 @@ public final class LastmileClient implements AutoCloseable {
     return new Mac(result.getMac().toByteArray(), result.getVersion(), position(result.getLog()));
   }
 
-  /** Verifies an HMAC. A mismatch is not an error: check {@code valid}. */
+  /** Verifies an HMAC, with the errors of {@link #verify}. */
   public Verified verifyMac(String key, byte[] message, byte[] mac, Option... options) {
     var request = VerifyMacRequest.newBuilder().setKey(key).setMessage(copyFrom(message));
     request.setMac(copyFrom(mac));
@@ -228,11 +233,18 @@ public final class LastmileClient implements AutoCloseable {
   /**
    * Returns a key's public key. A rotation then waits until this workload has read the next one,
    * unless it passes {@link Option#withNext} or {@link Option#passive}. A verifier needs {@link
-   * #getKeySet} instead.
+   * #getKeySet} instead. A version with a key pair on each token needs {@link Option#all}.
    */
   public PublicKey getPublicKey(String key, Option... options) {
     var request = GetPublicKeyRequest.newBuilder().setKey(key);
     var result = transport.call(request, GetPublicKeyResponse.class, options);
+    boolean wantsEveryKey = Arrays.asList(options).contains(Option.all());
+    if (result.getOtherJwksCount() > 0 && !wantsEveryKey) {
+      throw LastmileException.invalid(
+          "%s@%s has %s key pairs, one on each token, so one public key verifies only some of its"
+                  .formatted(key, result.getVersion(), 1 + result.getOtherJwksCount())
+              + " signatures: use `getKeySet`, or pass `Option.all()`");
+    }
     return new PublicKey(
         result.getPem(),
         result.getJwk(),

@@ -73,6 +73,11 @@ public final class Option {
     return new Option("withNext", "with_next", true);
   }
 
+  /** Fetches every public key of a version that has a key pair on each token. */
+  public static Option all() {
+    return new Option("all", "all", true);
+  }
+
   /** Sets a JWT's {@code typ} header, such as {@code at+jwt}. */
   public static Option jwtType(String type) {
     return new Option("jwtType", "type", type);

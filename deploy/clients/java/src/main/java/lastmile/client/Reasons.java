@@ -50,6 +50,8 @@ public final class Reasons {
   public static final String PROTOCOL_MISMATCH = "PROTOCOL_MISMATCH";
   public static final String EVIDENCE_UNAVAILABLE = "EVIDENCE_UNAVAILABLE";
   public static final String CLIENT_CLOSED = "CLIENT_CLOSED";
+  public static final String VERIFICATION_FAILED = "VERIFICATION_FAILED";
+  public static final String VERIFICATION_INCOMPLETE = "VERIFICATION_INCOMPLETE";
 
   private Reasons() {}
 }

@@ -15,9 +15,7 @@ public final class Results {
   /** A signature. */
   public record Signed(byte[] signature, int version, LogPosition log) {}
 
-  /**
-   * The verdict on a signature or a MAC. With {@code versionsUntried}, an older version may match.
-   */
+  /** A valid signature or MAC. Any other verdict is a {@link LastmileException}. */
   public record Verified(boolean valid, int version, boolean versionsUntried) {}
 
   /** A JWT in compact serialization. */
@@ -47,8 +45,8 @@ public final class Results {
   public record DataKey(byte[] plaintext, byte[] wrapped, int version, LogPosition log) {}
 
   /**
-   * A public key. If each token holds its own key pair, a verifier also needs {@code otherJwks}.
-   * {@code nextJwks} are the keys of {@code nextVersion}, which is 0 unless one is in
+   * A public key. With {@link Option#all}, {@code pem} and {@code otherJwks} also have the other
+   * tokens' keys. {@code nextJwks} are the keys of {@code nextVersion}, which is 0 unless one is in
    * pre-activation.
    */
   public record PublicKey(

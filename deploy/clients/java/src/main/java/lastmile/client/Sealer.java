@@ -26,16 +26,18 @@ final class Sealer {
   private static final int RSA_VERSION = 3;
 
   private static final int MAX_DIRECT_BYTES = 128 * 1024;
+  private static final String GUESS_LIMITED =
+      "a key with `maxDecryptions` cannot protect an envelope of this version";
 
   private final Transport transport;
-  private final boolean refusesAesV3;
+  private final boolean allowsAesV3;
 
   /** The envelope version that suited each key when it was looked up. */
   private final Map<String, Integer> versions = new ConcurrentHashMap<>();
 
-  Sealer(Transport transport, boolean refusesAesV3) {
+  Sealer(Transport transport, boolean allowsAesV3) {
     this.transport = transport;
-    this.refusesAesV3 = refusesAesV3;
+    this.allowsAesV3 = allowsAesV3;
   }
 
   Call start(String key, Option... options) {
@@ -79,7 +81,7 @@ final class Sealer {
       if (!Formats.isEnvelope(input)) {
         return openDirect(input);
       }
-      Envelope envelope = accepted(Envelope.parse(input), Performed.NO);
+      Envelope envelope = accepted(Envelope.parse(input), allowsAesV3);
       var dataKey =
           decrypt(envelope.wrapped(), Envelope.wrappingData(envelope.version(), associatedData));
       return new Opened(
@@ -89,33 +91,31 @@ final class Sealer {
 
     Sealed rewrap(ByteString input) {
       if (!Formats.isEnvelope(input)) {
-        var result = reEncrypt(direct(input), associatedData);
+        var result = reEncrypt(ReEncryptRequest.newBuilder(), direct(input), associatedData);
         return new Sealed(result.getCiphertext().toByteArray(), result.getVersion());
       }
-      Envelope envelope = accepted(Envelope.parse(input), Performed.NO);
-      checkRewrap(envelope.version());
-      var result =
-          reEncrypt(envelope.wrapped(), Envelope.wrappingData(envelope.version(), associatedData));
-      // The result replaces the stored value, so this client must be able to open it.
-      Envelope rewrapped = accepted(envelope.withWrapped(result.getCiphertext()), Performed.YES);
-      return new Sealed(rewrapped.toByteArray(), result.getVersion());
-    }
-
-    /** Runs before the request, after which {@code keys outstanding} omits the stored value. */
-    private void checkRewrap(int version) {
+      Envelope envelope = accepted(Envelope.parse(input), false);
+      int version = envelope.version();
       // Its frames authenticate the wrapped key.
       if (version == 1) {
         throw rejected(
             "an envelope of version 1 cannot be rewrapped: call `open`, then `seal`", Performed.NO);
       }
-      if (!refusesAesV3 || version != RSA_VERSION) {
-        return;
-      }
-      if (lookUpVersion() != RSA_VERSION) {
+      var request = ReEncryptRequest.newBuilder().setDataKey(true);
+      var result =
+          reEncrypt(request, envelope.wrapped(), Envelope.wrappingData(version, associatedData));
+      ByteString wrapped = result.getCiphertext();
+      // The result replaces the stored value, and not every broker checks the key's type.
+      if (Envelope.isAesV3(version, wrapped)) {
         throw rejected(
-            "this client rewraps version 3 only under a usable RSA key: call `open`, then `seal`",
-            Performed.NO);
+            "the key changed from RSA to AES: replace the envelope's data key with `lastmile"
+                + " re-encrypt --new-data-key`",
+            Performed.YES);
       }
+      if (Envelope.evadesGuessLimit(version, wrapped)) {
+        throw rejected(GUESS_LIMITED, Performed.YES);
+      }
+      return new Sealed(envelope.withWrapped(wrapped).toByteArray(), result.getVersion());
     }
 
     /** Trying a label instead would leave a refusal in the audit log for an RSA key. */
@@ -180,12 +180,9 @@ final class Sealer {
       return useKey(request, DecryptResponse.class, "open", "decrypt");
     }
 
-    private ReEncryptResponse reEncrypt(ByteString ciphertext, ByteString bound) {
-      var request =
-          ReEncryptRequest.newBuilder()
-              .setKey(key)
-              .setCiphertext(ciphertext)
-              .setAssociatedData(bound);
+    private ReEncryptResponse reEncrypt(
+        ReEncryptRequest.Builder request, ByteString ciphertext, ByteString bound) {
+      request.setKey(key).setCiphertext(ciphertext).setAssociatedData(bound);
       return useKey(request, ReEncryptResponse.class, "rewrap", "re-encrypt");
     }
 
@@ -203,16 +200,16 @@ final class Sealer {
     }
   }
 
-  private Envelope accepted(Envelope envelope, Performed performed) {
+  private static Envelope accepted(Envelope envelope, boolean allowsAesV3) {
     if (Envelope.evadesGuessLimit(envelope.version(), envelope.wrapped())) {
-      throw rejected(
-          "a key with `maxDecryptions` cannot protect an envelope of this version", performed);
+      throw rejected(GUESS_LIMITED, Performed.NO);
     }
-    if (refusesAesV3 && Envelope.isAesV3(envelope.version(), envelope.wrapped())) {
+    if (!allowsAesV3 && Envelope.isAesV3(envelope.version(), envelope.wrapped())) {
       throw rejected(
-          "this client refuses envelopes of version 3 under an AES key: this one was not converted,"
-              + " or is forged",
-          performed);
+          "this is an envelope of version 3 under an AES key, which can be forged. If you stored"
+              + " such envelopes, convert them with `lastmile re-encrypt --new-data-key"
+              + " --allow-aes-envelope-v3`, and read them meanwhile with `allowAesEnvelopeV3()`",
+          Performed.NO);
     }
     return envelope;
   }

@@ -11,8 +11,11 @@ import io.grpc.MethodDescriptor;
 import java.security.SecureRandom;
 import java.time.Duration;
 import java.util.List;
+import java.util.Map;
+import lastmile.client.LastmileException.Performed;
 import lastmile.v1.GenerateDataKeyRequest;
 import lastmile.v1.GenerateRandomRequest;
+import lastmile.v1.VerifyMacResponse;
 
 /** Makes calls: applies their options, sets the request ID, retries, and checks the response. */
 final class Transport {
@@ -56,6 +59,7 @@ final class Transport {
     if (field(request, "encryption_context") instanceof List<?> pairs && !pairs.isEmpty()) {
       requireContextBound(response);
     }
+    requireValid(response);
     return response;
   }
 
@@ -94,6 +98,32 @@ final class Transport {
     } catch (LastmileException error) {
       throw connections.recover(connection, error);
     }
+  }
+
+  /** Throws if the response says that a signature or a MAC is not valid. */
+  private static void requireValid(Message response) {
+    if (!Boolean.FALSE.equals(field(response, "valid"))) {
+      return;
+    }
+    String subject = response instanceof VerifyMacResponse ? "MAC" : "signature";
+    var metadata = Map.of("version", String.valueOf(field(response, "version")));
+    if (Boolean.TRUE.equals(field(response, "versions_untried"))) {
+      String message =
+          "no key version that the broker tried matches the %s, but it left others untried: pass"
+              + " `Option.version`";
+      throw new LastmileException(
+          Reasons.VERIFICATION_INCOMPLETE,
+          message.formatted(subject),
+          Performed.YES,
+          metadata,
+          null);
+    }
+    throw new LastmileException(
+        Reasons.VERIFICATION_FAILED,
+        "the " + subject + " is not valid",
+        Performed.YES,
+        metadata,
+        null);
   }
 
   /** A result that is not bound to the requested encryption context must not be used. */

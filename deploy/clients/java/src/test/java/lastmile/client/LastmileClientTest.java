@@ -38,11 +38,14 @@ import lastmile.v1.SignStreamRequest;
 import lastmile.v1.SignStreamResponse;
 import lastmile.v1.VerifyMacRequest;
 import lastmile.v1.VerifyMacResponse;
+import lastmile.v1.VerifyRequest;
+import lastmile.v1.VerifyResponse;
 import org.bouncycastle.asn1.pkcs.PrivateKeyInfo;
 import org.bouncycastle.asn1.sec.ECPrivateKey;
 import org.bouncycastle.util.io.pem.PemObject;
 import org.junit.jupiter.api.AfterEach;
 import org.junit.jupiter.api.Test;
+import org.junit.jupiter.api.function.Executable;
 import org.junit.jupiter.api.io.TempDir;
 import org.junit.jupiter.params.ParameterizedTest;
 import org.junit.jupiter.params.provider.ValueSource;
@@ -119,6 +122,9 @@ class LastmileClientTest {
     public void getPublicKey(
         GetPublicKeyRequest request, StreamObserver<GetPublicKeyResponse> response) {
       var key = GetPublicKeyResponse.newBuilder().setNextVersion(4).addNextJwks("next");
+      if (request.getKey().equals("pairs")) {
+        key.setVersion(3).addOtherJwks("other").setKeySet("{}");
+      }
       response.onNext(key.setKid(request.getPassive() + " " + request.getWithNext()).build());
       response.onCompleted();
     }
@@ -129,11 +135,21 @@ class LastmileClientTest {
       caller.interrupt();
     }
 
+    /** Gives the verdict that the key's name says. */
+    @Override
+    public void verify(VerifyRequest request, StreamObserver<VerifyResponse> response) {
+      var verdict =
+          VerifyResponse.newBuilder().setVersion(3).setValid(request.getKey().equals("valid"));
+      response.onNext(verdict.setVersionsUntried(request.getKey().equals("untried")).build());
+      response.onCompleted();
+    }
+
     /** Closes the client before it answers. */
     @Override
     public void verifyMac(VerifyMacRequest request, StreamObserver<VerifyMacResponse> response) {
       client.close();
-      response.onNext(VerifyMacResponse.newBuilder().setValid(true).build());
+      response.onNext(
+          VerifyMacResponse.newBuilder().setValid(request.getKey().equals("k")).build());
       response.onCompleted();
     }
   }
@@ -190,6 +206,36 @@ class LastmileClientTest {
     var sec1 = new ECPrivateKey(bits, secret, info.getPrivateKeyAlgorithm().getParameters());
     start(BROKER, own, Issuer.pem(new PemObject("EC PRIVATE KEY", sec1.getEncoded())));
     assertEquals(3, client.encrypt("k", DATA, PATIENT).version());
+  }
+
+  private static LastmileException assertFails(String reason, Executable call) {
+    var error = assertThrows(LastmileException.class, call);
+    assertEquals(reason, error.reason(), error.toString());
+    return error;
+  }
+
+  @Test
+  void returnsOnlyForValidSignaturesAndMacs() throws Exception {
+    start(BROKER, root);
+    assertEquals(new Results.Verified(true, 3, false), client.verify("valid", DATA, DATA, PATIENT));
+    var error = assertFails("VERIFICATION_FAILED", () -> client.verify("k", DATA, DATA, PATIENT));
+    assertEquals(Performed.YES, error.performed());
+    assertEquals(Map.of("version", "3"), error.metadata());
+    assertFails("VERIFICATION_FAILED", () -> client.verifyDigest("k", DATA, DATA, PATIENT));
+    assertFails(
+        "VERIFICATION_FAILED",
+        () -> client.call(VerifyRequest.getDefaultInstance(), VerifyResponse.class, PATIENT));
+    assertFails("VERIFICATION_INCOMPLETE", () -> client.verify("untried", DATA, DATA, PATIENT));
+    assertFails("VERIFICATION_FAILED", () -> client.verifyMac("forged", DATA, DATA, PATIENT));
+  }
+
+  @Test
+  void exportsNoSingleKeyForSeveral() throws Exception {
+    start(BROKER, root);
+    var error = assertFails("REQUEST_INVALID", () -> client.getPublicKey("pairs", PATIENT));
+    assertTrue(error.getMessage().contains("pairs@3 has 2 key pairs"), error.getMessage());
+    assertEquals(List.of("other"), client.getPublicKey("pairs", PATIENT, Option.all()).otherJwks());
+    assertEquals("{}", client.getKeySet("pairs", PATIENT));
   }
 
   @Test

@@ -38,7 +38,7 @@ class SealerTest {
   private static VectorBroker broker;
   private static Server server;
   private static LastmileClient client;
-  private static LastmileClient strict;
+  private static LastmileClient allowing;
 
   record VectorFile(List<VectorBroker.Key> keys, List<Vector> vectors) {}
 
@@ -84,13 +84,13 @@ class SealerTest {
     Svid root = Issuer.of(null).ca();
     server = Loopback.serve(root, Issuer.BROKER, broker);
     client = Loopback.client(root, server).connect();
-    strict = Loopback.client(root, server).refuseAesEnvelopeV3().connect();
+    allowing = Loopback.client(root, server).allowAesEnvelopeV3().refuseAesEnvelopeV3().connect();
   }
 
   @AfterAll
   static void stop() {
     client.close();
-    strict.close();
+    allowing.close();
     server.shutdownNow();
   }
 
@@ -125,7 +125,7 @@ class SealerTest {
   @ValueSource(strings = {"AES", "AES with a context", "RSA"})
   void agreesWithThePublishedVector(String name) throws Exception {
     Vector vector = vector(name);
-    LastmileClient reader = vector.refuseAesEnvelopeV3() ? strict : client;
+    LastmileClient reader = vector.refuseAesEnvelopeV3() ? client : allowing;
     if (vector.invalid() != null) {
       assertRejected("", () -> reader.open("k", vector.bytes(), vector.options()));
       return;
@@ -137,22 +137,47 @@ class SealerTest {
   }
 
   @ParameterizedTest
-  @ValueSource(strings = {"envelope 2", "envelope 3", "envelope 4"})
+  @ValueSource(strings = {"envelope 2", "envelope 4"})
   void rewrapsLikeThePublishedVector(String name) {
     Vector before = vector(name);
     Vector after = vector(name + ", rewrapped");
     broker.source = after.envelope();
     assertArrayEquals(
         after.bytes(), client.rewrap("k", before.bytes(), before.options()).ciphertext());
+    assertTrue(broker.reEncrypted.getDataKey());
+  }
+
+  @Test
+  void declaresRsaDataKeysButNoOtherCiphertext() {
+    Vector rsa = vector(RSA);
+    broker.source = rsa.envelope();
+    client.rewrap("k", rsa.bytes(), rsa.options());
+    assertTrue(broker.reEncrypted.getDataKey());
+    client.rewrap("k", vector("RSA").bytes());
+    assertFalse(broker.reEncrypted.getDataKey());
+  }
+
+  @Test
+  void opensAesVersion3OnlyIfAllowedAndNeverRewrapsIt() {
+    Vector old = vector("envelope 3");
+    List<Executable> calls =
+        List.of(
+            () -> client.open("k", old.bytes(), old.options()),
+            () -> client.rewrap("k", old.bytes(), old.options()),
+            () -> allowing.rewrap("k", old.bytes(), old.options()));
+    for (Executable call : calls) {
+      assertRejected("`lastmile re-encrypt --new-data-key --allow-aes-envelope-v3`", call);
+      assertRejected("allowAesEnvelopeV3()", call);
+    }
   }
 
   @Test
   void rewrapsNothingThatWouldNotOpenAfterwards() {
     broker.source = vector("envelope 3").envelope();
-    var error =
-        assertThrows(LastmileException.class, () -> strict.rewrap("k", vector(RSA).bytes()));
-    assertEquals(Reasons.CIPHERTEXT_REJECTED, error.reason());
-    assertEquals(LastmileException.Performed.NO, error.performed());
+    assertRejected("from RSA to AES", () -> allowing.rewrap("k", vector(RSA).bytes()));
+    broker.source =
+        broker.source.withWrapped(ByteString.copyFrom(vector("AES under maxDecryptions").bytes()));
+    assertRejected("maxDecryptions", () -> client.rewrap("k", vector(AES).bytes()));
     assertRejected("version 1", () -> client.rewrap("k", vector("envelope 1").bytes()));
   }
 
@@ -164,7 +189,7 @@ class SealerTest {
     new Random(size).nextBytes(value);
     Option row = Option.associatedData(DATA);
     byte[] sealed = client.seal("k", value, row).ciphertext();
-    assertArrayEquals(value, strict.open("k", sealed, row).plaintext());
+    assertArrayEquals(value, client.open("k", sealed, row).plaintext());
     assertRejected("associated data", () -> client.open("k", sealed));
     assertFalse(Arrays.equals(sealed, client.seal("k", value, row).ciphertext()));
   }
@@ -173,7 +198,7 @@ class SealerTest {
   void followsKeysThatChangeTheirType() throws Exception {
     for (String type : List.of(AES, RSA, AES)) {
       useDataKeyOf(type);
-      assertArrayEquals(DATA, strict.open("k", client.seal("k", DATA).ciphertext()).plaintext());
+      assertArrayEquals(DATA, client.open("k", client.seal("k", DATA).ciphertext()).plaintext());
     }
   }
 

@@ -41,6 +41,9 @@ final class VectorBroker extends KeyUseGrpc.KeyUseImplBase {
 
   volatile ByteString dataKey;
 
+  /** The last request of its method. */
+  volatile ReEncryptRequest reEncrypted;
+
   /** The reason with which the broker refuses a ciphertext, or a data key if it has none. */
   volatile String reason = Reasons.CIPHERTEXT_REJECTED;
 
@@ -67,6 +70,7 @@ final class VectorBroker extends KeyUseGrpc.KeyUseImplBase {
 
   @Override
   public void reEncrypt(ReEncryptRequest request, StreamObserver<ReEncryptResponse> response) {
+    reEncrypted = request;
     answer(
         response,
         () -> {
