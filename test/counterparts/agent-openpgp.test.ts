@@ -235,7 +235,7 @@ counterpart('OpenPGP signing with the `lastmile-agent openpgp` commands', NEEDS,
     );
     write('exec.log', '');
     const job = shell(
-      'LASTMILE_AS=payments lastmile-agent exec --artefact v1 -- sh -e release.sh 2> exec.log',
+      'LASTMILE_AS=payments lastmile-agent exec --ssh-key release/all --artefact v1 -- sh -e release.sh 2> exec.log',
     );
     await expect.poll(() => read('exec.log')).toContain('waiting for approval');
     await approve(read('exec.log'));

@@ -42,6 +42,7 @@ counterpart('OpenSSH and git through the agent', NEEDS, () => {
     mkdirSync(join(cwd, 'certs'));
     agent = await startAgent([
       'ssh',
+      ...['p384', 'p521', 'ed', 'rsa', 'rotated', 'host'].flatMap((name) => ['--ssh-key', `billing/${name}`]),
       '--ssh-certificate',
       join(cwd, 'certs'),
       '--instance',
@@ -191,7 +192,8 @@ counterpart('OpenSSH and git through the agent', NEEDS, () => {
   });
 
   it("`ssh-add -l` omits other workloads' keys and keys that may sign only structured data such as JWTs", async () => {
-    const listed = await shell('lastmile-agent exec --only ssh --as payments -- ssh-add -l');
+    const named = '--ssh-key payments/jwt --ssh-key payments/statements --ssh-key billing/ssh';
+    const listed = await shell(`lastmile-agent exec ${named} --as payments -- ssh-add -l 2>/dev/null`);
     expect(listed).toMatch(/^256 \S+ payments\/jwt@1 \(ECDSA\)\n$/);
   });
 

@@ -105,7 +105,7 @@ it('the agent signs with TPM evidence from its YAML file', async () => {
   writeFileSync(join(instance.directory, 'agent.yaml'), settings);
   const script = 'ssh-add -L | grep payments/release > key.pub && ssh-add -T key.pub';
   const ended = await guide.run(
-    `lastmile-agent exec --config .lastmile/agent.yaml --only ssh -- sh -c '${script}'`,
+    `lastmile-agent exec --config .lastmile/agent.yaml --only ssh --ssh-key payments/release -- sh -c '${script}'`,
   );
   expect(ended.code, ended.printed).toBe(0);
 });

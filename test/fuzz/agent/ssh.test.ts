@@ -52,7 +52,7 @@ test('describes any data to be signed in one printable line of at most 512 bytes
 });
 
 test('every frame gets one answer, in order, however the stream is split', async () => {
-  using agent = await serveHere(SSH, clientWith({ ec: [key] }).client);
+  using agent = await serveHere(SSH, clientWith({ ec: [key] }).client, ['--ssh-key', 'ec']);
   const property = fc.property(
     fc.array(message),
     fc.integer({ min: 3, max: 700 }),

@@ -16,6 +16,7 @@ import { signalAtSpawn } from '../../fakes/system/signal-at-spawn.ts';
 
 const folder = mkdtempSync(join(tmpdir(), 'lastmile-core-'));
 const config = join(folder, 'agent.yaml');
+const withoutSsh = join(folder, 'without-ssh.yaml');
 const MAC = { mac: Buffer.from('abcd'), version: 1, log: { origin: 'o', leafIndex: 1 } };
 let issuer: SvidIssuer;
 let brokers: FakeBroker[];
@@ -29,7 +30,9 @@ beforeAll(async () => {
   for (const broker of brokers) broker.answers.set('Mac', () => MAC);
   const target = brokers.map((broker) => broker.target).join(',');
   const files = 'certificate: svid.pem\nprivate_key: svid.key\ntrust_bundle: bundle.pem';
-  writeFileSync(config, `target: ${target}\nbroker_id: ${BROKER}\n${files}\ntimeout: 30s\n`);
+  const settings = `target: ${target}\nbroker_id: ${BROKER}\n${files}\ntimeout: 30s\n`;
+  writeFileSync(withoutSsh, settings);
+  writeFileSync(config, `${settings}ssh_key: k\n`);
 });
 afterAll(async () => {
   await Promise.all(brokers.map((broker) => broker.stop()));
@@ -64,6 +67,24 @@ test('`exec --only ssh` sets no PKCS#11 environment variable, and `exec` exits 1
   expect(stdout).toContain('SSH_AUTH_SOCK=');
   expect(stdout).not.toContain('P11_KIT_SERVER_ADDRESS=');
   expect(agentSync('exec', '--', 'no-such-program')).toMatchObject({ status: 127 });
+});
+
+test.each([['/run/own.sock'], [undefined]])('without --ssh-key, `exec` leaves SSH_AUTH_SOCK as %s', (own) => {
+  const args = [AGENT, 'exec', '--config', withoutSsh, '--', 'sh', '-c', 'printenv SSH_AUTH_SOCK || echo unset'];
+  const ended = spawnSync(process.execPath, args, { env: { ...process.env, SSH_AUTH_SOCK: own } });
+  expect([ended.status, String(ended.stdout)]).toEqual([0, `${own ?? 'unset'}\n`]);
+});
+
+test.each([
+  ['exec', '--only', 'ssh', '--', 'echo', 'started'],
+  ['ssh', '--socket', join(folder, 'keyless.sock')],
+])('`%s %s` fails without a key for SSH, and names the option', (command, ...rest) => {
+  const args = [AGENT, command, '--config', withoutSsh, ...rest];
+  expect(spawnSync(process.execPath, args, { encoding: 'utf8', timeout: 60_000 })).toMatchObject({
+    status: 2,
+    stdout: '',
+    stderr: expect.stringContaining('--ssh-key'),
+  });
 });
 
 test('exec forwards SIGTERM to the command and cleans up', async () => {

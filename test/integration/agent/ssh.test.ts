@@ -25,10 +25,12 @@ const KEYS = {
   'verify-only': [keyVersion(1)],
   'per-token': [{ ...keyVersion(1), jwks: [...old.jwks, ...current.jwks] }],
 };
+const SIGNING_KEYS = Object.keys(KEYS).filter((key) => key !== 'verify-only');
 
 async function start(args = [] as string[], overrides = {}) {
   const { client, signed } = clientWith(KEYS);
-  const agent = await serveHere(SSH, { ...client, ...overrides }, args);
+  const named = args.includes('--ssh-key') ? [] : SIGNING_KEYS.flatMap((key) => ['--ssh-key', key]);
+  const agent = await serveHere(SSH, { ...client, ...overrides }, [...named, ...args]);
   return { ...agent, ...sshClient(agent.socket), path: agent.socket, signed, [Symbol.dispose]: agent.stop };
 }
 const listing = (...entries: Buffer[]) =>
@@ -48,7 +50,7 @@ it('lists the active versions of SSH-compatible keys as SSH agent identities, ne
 });
 
 it('lists and uses only the keys of --ssh-key', async () => {
-  using agent = await start(['--ssh-key', 'rsa', '--ssh-key', 'typo']);
+  using agent = await start(['rsa', 'typo', 'verify-only'].flatMap((key) => ['--ssh-key', key]));
   expect(await agent.ask(LIST)).toEqual(listing(sshStrings(rsa.blob, 'rsa@1')));
   expect(await agent.ask(signRequest(current.blob, 'data'))).toEqual(FAILURE);
   expect(agent.log[0]).toContain('typo does not exist');

@@ -16,7 +16,7 @@ export class SshClient extends Consumer {
     this.fill['deploy@server.example.org'] = SERVER;
     this.fill['~/.ssh/authorized_keys'] = this.path('deploy.pub');
     await this.listen([SSHD, ...(await configureSshd(this.path('')))].join(' '));
-    await this.listen(`lastmile-agent ssh --as ssh --socket ${this.path('agent.sock')}`);
+    await this.listen(`lastmile-agent ssh --as ssh --ssh-key ssh/ssh --socket ${this.path('agent.sock')}`);
     await this.run('SSH_AUTH_SOCK=agent.sock ssh-add -L > deploy.pub');
   }
 

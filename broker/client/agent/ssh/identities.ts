@@ -1,4 +1,4 @@
-/** Lists the workload's key versions that SSH can use, and signs with them. */
+/** Lists the versions of the keys that are named for SSH, and signs with them. */
 
 import { usesRsaKey } from '../../../proto/algorithms.ts';
 import { SSH_ALGORITHMS, sshKeyBlob, sshSignatureBlob } from '../../../proto/ssh-format.ts';
@@ -43,7 +43,7 @@ export async function listIdentities(agent: Agent, signal: AbortSignal): Promise
     for (const key of chosen)
       if (!usable.includes(key))
         agent.log(`ssh: ${key} does not exist, or no rule lets this workload sign with it`);
-    const names = usable.filter((key) => chosen.length === 0 || chosen.includes(key));
+    const names = usable.filter((key) => chosen.includes(key));
     const keys: WatchedKey[] = [];
     for (let at = 0; at < names.length; at += BATCH) {
       const { value } = await client

@@ -5,6 +5,7 @@ import { sshString, sshStrings, sshUint32 } from '../../../proto/ssh-format.ts';
 import { LastmileError } from '../../client.ts';
 import { type Agent, describeError } from '../core/agent.ts';
 import type { Service } from '../core/service.ts';
+import { type Settings, UsageError } from '../core/settings.ts';
 import { listIdentities, type SshIdentity, signAs } from './identities.ts';
 import { parseRequest, SshRequestError } from './messages.ts';
 
@@ -14,6 +15,11 @@ const SIGN_RESPONSE = Buffer.of(14);
 /** OpenSSH's limit. */
 const MAX_MESSAGE_BYTES = 256 * 1024;
 
+/** Whoever reaches the socket can sign any bytes, such as a JWT, so no key is offered by default. */
+function isConfigured(settings: Settings): boolean {
+  return settings.list('ssh-key').length > 0;
+}
+
 export const SSH: Service = {
   name: 'ssh',
   summary: 'Serve the SSH agent protocol, for ssh and signed git commits',
@@ -22,7 +28,7 @@ export const SSH: Service = {
       name: 'ssh-key',
       value: 'KEY',
       multiple: true,
-      help: 'offer only this key to SSH (default: all signing keys)',
+      help: 'offer this key to SSH; without one, exec does not start this service',
     },
     {
       name: 'ssh-certificate',
@@ -32,12 +38,16 @@ export const SSH: Service = {
     },
   ],
   variables: (socket) => ({ SSH_AUTH_SOCK: socket }),
-  start: (agent) => ({
-    accept(socket) {
-      // Only the socket's own errors get here, and they have destroyed it.
-      converse(agent, socket).catch(() => socket.destroy());
-    },
-  }),
+  isConfigured,
+  start(agent) {
+    if (!isConfigured(agent.settings)) throw new UsageError('name each key to offer to SSH with --ssh-key');
+    return {
+      accept(socket) {
+        // Only the socket's own errors get here, and they have destroyed it.
+        converse(agent, socket).catch(() => socket.destroy());
+      },
+    };
+  },
 };
 
 async function converse(agent: Agent, socket: Socket): Promise<void> {
