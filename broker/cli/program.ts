@@ -7,6 +7,7 @@ import { withPriority } from '../common/telemetry/journal.ts';
 import { VERSION } from '../common/telemetry/version.ts';
 import { withoutSecretArguments } from '../common/text/secret-path.ts';
 import { TOP_LEVEL_COMMANDS } from './command-list.ts';
+import { checkCommandFiles, wordsOf } from './input/command-files.ts';
 import { refuseDashedFiles } from './input/dashed-files.ts';
 import { failIfListing, isListing } from './shared/caveats.ts';
 import { Confirmations } from './shared/confirmations.ts';
@@ -14,6 +15,7 @@ import type { CliContext } from './shared/context.ts';
 import { requireWritten, withLostOutput } from './shared/lost-output.ts';
 import type { Omission } from './shared/omissions.ts';
 import { json, printable, printableLines, write } from './shared/output.ts';
+import { OutputGuard } from './shared/output-guard.ts';
 import { ProgressLine } from './shared/progress.ts';
 import { enterInstanceAsRoot } from './shared/root-instance.ts';
 import { checkPathOptions } from './shared/secret-options.ts';
@@ -142,6 +144,7 @@ export async function runCli(context: CliContext, argv: readonly string[]): Prom
       onOmissions: (more: readonly Omission[]) => omissions.push(...more),
       onConfirmation: confirmations.record,
       onProgress: progress.update,
+      outputs: new OutputGuard(context.cwd),
     };
     const program = await buildProgram({ ...context, ...hooks }, verb, argv);
     refuseDashedFiles(context.cwd, program, argv);
@@ -149,6 +152,7 @@ export async function runCli(context: CliContext, argv: readonly string[]): Prom
       invoked = command;
       checkPathOptions(context.cwd, command);
       await enterInstanceAsRoot({ ...context, warn }, command);
+      checkCommandFiles(hooks.outputs, context, command);
       // The progress line would overwrite input that is typed for `-`.
       if (context.stdin.isTTY === true && argv.includes('-')) return;
       progress.start(wordsOf(command).join(' '));
@@ -180,9 +184,4 @@ export async function runCli(context: CliContext, argv: readonly string[]): Prom
     await end({ json: reportJson(report), text }).catch(() => undefined);
     return report.exitCode;
   }
-}
-
-/** Returns the words that select a command, such as `keys`, `pool` and `fill`. */
-function wordsOf(command: Command): string[] {
-  return command.parent === null ? [] : [...wordsOf(command.parent), command.name()];
 }

@@ -77,6 +77,7 @@ const CONFINED: Record<string, string[]> = {
     'broker/proto/',
     'broker/common/backoff.ts',
     'broker/common/text/',
+    'broker/common/fs/protected-files.ts',
     'broker/common/fs/standard-streams.ts',
     'broker/common/fs/unfinished-files.ts',
     'broker/common/http/send.ts',

@@ -167,7 +167,10 @@ describe('the standalone client package', () => {
 
   /** Uses the installed `lastmile-agent`, configured by YAML, with a client of each kind that needs no further set-up. */
   async function agentServesUnder(node: string): Promise<void> {
-    writeFileSync(join(project, 'agent.yaml'), `instance: ${instance.directory}\nas: payments\nssh_key: payments/jwt\n`);
+    writeFileSync(
+      join(project, 'agent.yaml'),
+      `instance: ${instance.directory}\nas: payments\nssh_key: payments/jwt\n`,
+    );
     const script = `set -e
       ssh-add -L | grep payments/jwt > key.pub
       ssh-add -T key.pub

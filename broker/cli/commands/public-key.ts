@@ -47,7 +47,7 @@ export function addPublicKey(program: Command, context: CliContext): void {
     arguments: { '<key>': 'key name, such as payments/jwt' },
     options: OPTIONS,
     examples: [
-      'lastmile public-key payments/jwt --as payments --out key.pem',
+      'lastmile public-key payments/jwt --as payments --out public.pem',
       'lastmile public-key payments/jwt --as payments --format jwks --with-previous --accepts ES256 --accepts ES384',
       'lastmile public-key ssh/user-ca --as payments --format openssh --out user-ca.pub',
     ],

@@ -7,7 +7,6 @@ import { ENCODING, encodeResult, rejectUnusedEncoding } from '../input/encoding.
 import { callWithApproval, requestIdOptions } from '../input/request-options.ts';
 import { WORKLOAD } from '../runner/connections.ts';
 import { commandsOf } from '../runner/runner.ts';
-import { OUT } from '../shared/common-options.ts';
 import type { CliContext } from '../shared/context.ts';
 
 export function addRandom(program: Command, context: CliContext): void {
@@ -16,7 +15,7 @@ export function addRandom(program: Command, context: CliContext): void {
       "Generate random bytes. The output of a token's generator is mixed with the operating system's.",
     arguments: { '<bytes>': { help: 'number of bytes, 1 to 1024', parse: positiveInteger } },
     options: {
-      ...OUT,
+      '--out <file>': 'new or empty output file, readable only by its owner (default: standard output)',
       ...ENCODING,
       ...requestIdOptions('ignored: each retry gets new bytes'),
       ...STATEMENT_OPTIONS,

@@ -9,7 +9,7 @@ import { ALGORITHM, KEY_VERSION, selectedKey } from '../input/key-options.ts';
 import { callWithApproval, KEY_USE_OPTIONS } from '../input/request-options.ts';
 import { WORKLOAD } from '../runner/connections.ts';
 import { commandsOf } from '../runner/runner.ts';
-import { OUT } from '../shared/common-options.ts';
+import { PRIVATE_OUT } from '../shared/common-options.ts';
 import type { CliContext } from '../shared/context.ts';
 import type { FlagsOf } from '../shared/options.ts';
 
@@ -51,7 +51,7 @@ const OPTIONS = {
   },
   ...ALGORITHM,
   ...KEY_VERSION,
-  ...OUT,
+  ...PRIVATE_OUT,
   ...KEY_USE_OPTIONS,
 } as const;
 
@@ -82,6 +82,7 @@ export function addSignJwt(program: Command, context: CliContext): void {
     run: (client, { flags, prepared }) =>
       callWithApproval(context, flags, (options) => client.signJwt(prepared, options)),
     data: ({ jwt }) => Buffer.from(`${jwt}\n`),
+    isPrivate: true,
     json: (signed, { args: { key } }) => ({ key, ...signed }),
   });
 }

@@ -1,7 +1,6 @@
 /** Defines `lastmile sign`, which signs a file. */
 
 import { randomUUID } from 'node:crypto';
-import { resolve } from 'node:path';
 import type { Command } from 'commander';
 import type { LastmileClient, Signed } from '../../client/client.ts';
 import { CliError, EXIT } from '../../common/errors/cli-error.ts';
@@ -62,12 +61,12 @@ export function addSign(program: Command, context: CliContext): void {
     options: OPTIONS,
     examples: [
       'lastmile sign payments/jwt README.md --as payments --der --out README.sig',
-      'openssl dgst -sha256 -verify key.pem -signature README.sig README.md',
+      'openssl dgst -sha256 -verify public.pem -signature README.sig README.md',
     ],
     connection: TRACEABLE,
-    prepare({ args, flags, command }) {
+    prepare({ flags, command }) {
       rejectUnusedEncoding(command, flags);
-      checkProofPath(context, args.file, flags);
+      if (flags.proof === '-') throw new CliError(EXIT.usage, '--proof needs a file of its own');
     },
     async run(client, { args: { key, file }, flags }) {
       const algorithm = await soleAlgorithm(client, key, flags.keyVersion, flags.algorithm);
@@ -86,14 +85,6 @@ export function addSign(program: Command, context: CliContext): void {
       if ('proofError' in outcome) throw outcome.proofError;
     },
   });
-}
-
-function checkProofPath({ cwd }: CliContext, file: string | undefined, { proof, out }: Flags): void {
-  if (proof === undefined) return;
-  const taken = ['-', file ?? '-', out ?? '-'].map((name) => resolve(cwd, name));
-  if (taken.includes(resolve(cwd, proof))) {
-    throw new CliError(EXIT.usage, '--proof needs a file of its own, apart from the input and the signature');
-  }
 }
 
 async function signWithProof(

@@ -1,9 +1,10 @@
 /** Writes an output whose name the user did not choose, such as FILE.sig, without destroying another tool's file. */
 
-import { lstat } from 'node:fs/promises';
-import { resolve } from 'node:path';
+import { lstat, mkdir } from 'node:fs/promises';
+import { dirname, resolve } from 'node:path';
 import { CliError, EXIT } from '../../common/errors/cli-error.ts';
 import type { CliContext } from '../shared/context.ts';
+import { cannotWrite } from '../shared/output-target.ts';
 import { readFileBytes, writeOutput } from './files.ts';
 
 export interface OutputForm {
@@ -21,7 +22,15 @@ export interface DerivedOutput {
 
 /** Call it before anything is signed or sent for approval. @throws CliError unless the output may be written */
 export async function checkDerivedOutput(context: CliContext, output: DerivedOutput): Promise<void> {
+  await createDirectoryOf(context, output.path);
   await describeReplaced(context, output);
+  context.outputs?.addOutput(output.path, `the ${output.form.noun}`);
+}
+
+async function createDirectoryOf({ cwd }: CliContext, file: string): Promise<void> {
+  await mkdir(dirname(resolve(cwd, file)), { recursive: true }).catch((cause: unknown) => {
+    throw cannotWrite(file, cause);
+  });
 }
 
 /** Checks again, because a file may have appeared during the wait for votes. Reports what it replaces. */
@@ -30,6 +39,7 @@ export async function writeDerivedOutput(
   output: DerivedOutput,
   content: Uint8Array,
 ): Promise<void> {
+  await createDirectoryOf(context, output.path);
   const replaced = await describeReplaced(context, output);
   await writeOutput(context, output.path, [content]);
   if (replaced !== undefined) context.warn?.(`replaced \`${output.path}\`, ${replaced}`);
@@ -40,7 +50,7 @@ async function describeReplaced(context: CliContext, output: DerivedOutput): Pro
   const { path, form } = output;
   const status = await lstat(resolve(context.cwd, path)).catch((cause: NodeJS.ErrnoException) => {
     if (cause.code === 'ENOENT') return undefined;
-    throw new CliError(EXIT.failed, `cannot write \`${path}\`: ${cause.code}`, { cause });
+    throw cannotWrite(path, cause);
   });
   if (status === undefined) return undefined;
   // The target of a link may be the output of another input.

@@ -1,9 +1,8 @@
 /** Reads and writes the files that commands use, including standard input and output. */
 
-import { randomBytes } from 'node:crypto';
 import { type BigIntStats, constants, createReadStream, type Stats } from 'node:fs';
-import { type FileHandle, open, realpath, rename, rm, stat } from 'node:fs/promises';
-import { dirname, join, resolve } from 'node:path';
+import { chmod, type FileHandle, open, realpath, rename, rm, stat } from 'node:fs/promises';
+import { dirname, resolve } from 'node:path';
 import { ByteSource } from '../../client/envelope/byte-source.ts';
 import { CliError, EXIT } from '../../common/errors/cli-error.ts';
 import { shareIfNeeded } from '../../common/fs/broker-files.ts';
@@ -13,6 +12,7 @@ import { decodePem, decodeText, InputFileError } from '../../common/text/decode.
 import { readBytes } from '../../common/text/read-file.ts';
 import type { CliContext } from '../shared/context.ts';
 import { printable, write } from '../shared/output.ts';
+import { cannotWrite, descriptorOf, temporaryIn } from '../shared/output-target.ts';
 import { copyAttributes } from './file-attributes.ts';
 
 const OWNER_ONLY = 0o600;
@@ -102,31 +102,41 @@ export async function writeOutput(
   content: Content,
   mode: number = 0o644,
 ): Promise<number> {
-  if (file === undefined || file === '-') {
-    let written = 0;
-    for await (const piece of content) {
-      await write(context.stdout, piece);
-      written += piece.length;
-    }
-    return written;
-  }
+  if (file === undefined || file === '-') return await writeStream(context.stdout, content);
   try {
     const path = resolve(context.cwd, file);
     const existing = await stat(path).catch(() => undefined);
-    // Write directly to devices and pipes, such as /dev/stdout. For a symbolic link, replace its target.
-    if (existing?.isFile() ?? true) {
-      const warn = (text: string) => write(context.stderr, `warning: ${printable(file)}: ${text}\n`);
-      return await writeRegular(existing ? await realpath(path) : path, existing, content, mode, warn);
+    if (descriptorOf(path) !== undefined || existing?.isFile() === false) {
+      if (mode === OWNER_ONLY && existing?.isFile() === true) await chmod(path, mode);
+      return await writeDirectly(context, path, content);
     }
-    const handle = await open(path, 'w');
-    return await writeAll(handle, content).finally(() => handle.close());
+    if (existing !== undefined) context.outputs?.confirmReplacement(file, existing.size);
+    const warn = (text: string) => write(context.stderr, `warning: ${printable(file)}: ${text}\n`);
+    // For a symbolic link, replace its target.
+    return await writeRegular(existing ? await realpath(path) : path, existing, content, mode, warn);
   } catch (cause) {
     // Wrap only file system errors. The caller handles errors from `content`.
     if ((cause as NodeJS.ErrnoException).syscall === undefined) throw cause;
-    throw new CliError(EXIT.failed, `cannot write \`${file}\`: ${(cause as NodeJS.ErrnoException).code}`, {
-      cause,
-    });
+    throw cannotWrite(file, cause);
   }
+}
+
+/** Writes to a device, a pipe or an open descriptor, which may be appending to a file. */
+async function writeDirectly(context: CliContext, path: string, content: Content): Promise<number> {
+  const descriptor = descriptorOf(path);
+  if (descriptor === 1) return await writeStream(context.stdout, content);
+  if (descriptor === 2) return await writeStream(context.stderr, content);
+  await using handle = await open(path, descriptor === undefined ? 'w' : 'a');
+  return await writeAll(handle, content);
+}
+
+async function writeStream(stream: CliContext['stdout'], content: Content): Promise<number> {
+  let written = 0;
+  for await (const piece of content) {
+    await write(stream, piece);
+    written += piece.length;
+  }
+  return written;
 }
 
 /** Keeps the hard links and attributes of `old`. If renaming would lose one, the complete content is copied into `old` instead. */
@@ -157,13 +167,27 @@ async function writeRegular(
     await shareIfNeeded(staged, path);
     // The old content is gone after the rename, so the new content must be durable first.
     await staged.sync();
-    await rename(temporary, path);
+    await install(staged, temporary, path, mode);
     if (isLossy) {
       const why = mayKeep ? 'it could not be written in place' : 'other users could read it';
       await warn(`replaced by a new file without its hard links, owner or ACL, because ${why}`);
     }
     return size;
   });
+}
+
+/** Renames `temporary` to `path`. A file that is mounted on its own, as in a container, is overwritten instead. */
+async function install(staged: FileHandle, temporary: string, path: string, mode: number): Promise<void> {
+  try {
+    await rename(temporary, path);
+  } catch (error) {
+    if ((error as NodeJS.ErrnoException).code !== 'EBUSY') throw error;
+    if (mode === OWNER_ONLY) await chmod(path, mode);
+    const old = await stat(path);
+    const { size } = await staged.stat();
+    const isWritten = await uninterrupted(() => overwrite(path, old, staged, size));
+    if (!isWritten) throw error;
+  }
 }
 
 /** @returns false, with nothing written, if the file is read-only or has changed since `old` was read */
@@ -274,7 +298,7 @@ async function replaceFile(
 
 type Content = AsyncIterable<Uint8Array> | Iterable<Uint8Array>;
 
-/** Temporary names omit the output file's name, which may already be at the length limit. */
+/** Matches the names of `temporaryIn`. */
 export const TEMPORARY_FILE_NAME: RegExp = /^\.lastmile-[0-9a-f]{12}$/;
 
 /** Creates a file beside `path`, and removes it afterwards or on a signal, unless `use` has renamed it. */
@@ -283,7 +307,7 @@ async function withTemporary<T>(
   mode: number,
   use: (file: FileHandle, temporary: string) => Promise<T>,
 ): Promise<T> {
-  const temporary = join(dirname(path), `.lastmile-${randomBytes(6).toString('hex')}`);
+  const temporary = temporaryIn(dirname(path));
   using unfinished = new UnfinishedFiles();
   await using handle = await unfinished.create(temporary, () => open(temporary, 'wx+', mode));
   return await use(handle, temporary).finally(() => rm(temporary, { force: true }));

@@ -19,3 +19,7 @@ export const REASON = {
 } as const;
 
 export const OUT = { '--out <file>': 'output file (default: standard output)' } as const;
+
+export const PRIVATE_OUT = {
+  '--out <file>': 'output file, readable only by its owner (default: standard output)',
+} as const;

@@ -2,7 +2,7 @@
 
 import { X509Certificate } from 'node:crypto';
 import { existsSync } from 'node:fs';
-import { basename, join, resolve } from 'node:path';
+import { basename, isAbsolute, join, resolve } from 'node:path';
 import { type Command, InvalidArgumentError, Option } from 'commander';
 import { withdrawOnCancel } from '../../client/cancellation.ts';
 import type { LastmileClient } from '../../client/client.ts';
@@ -17,6 +17,7 @@ import { resolvePemSource } from '../../common/text/secret-path.ts';
 import { instanceOption, jsonOption } from './common-options.ts';
 import type { CliContext } from './context.ts';
 import { printable } from './output.ts';
+import { textsIn } from './output-guard.ts';
 import {
   asUsageError,
   identityOf,
@@ -269,7 +270,11 @@ export function readProfile(
   const name = flags.as ?? context.env.LASTMILE_AS ?? defaultProfile(instance, listener);
   const advice = existsSync(join(instance, 'lastmile.yaml')) ? NO_PROFILE : NO_INSTANCE;
   const { file, json } = asUsageError(() => readProfileFile(instance, name, advice));
-  return validateClientProfile(json, file, instance);
+  const profile = validateClientProfile(json, file, instance);
+  for (const path of textsIn(profile).filter(isAbsolute)) {
+    context.outputs?.addInput(path, 'a file of the client profile');
+  }
+  return profile;
 }
 
 const NO_PROFILE = `create the profile with ${lastmile`client add NAME --role ROLE`}, select another instance with --instance, or give all connection options`;

@@ -5,6 +5,7 @@ import type { Command } from 'commander';
 import type { connectControl, ResponseObserver } from '../../client/control-client.ts';
 import type { Confirmation__Output } from '../../proto/gen/lastmile/v1/Confirmation.ts';
 import type { Omission } from './omissions.ts';
+import type { OutputGuard } from './output-guard.ts';
 
 export interface CliContext {
   readonly stdout: Writable & { readonly isTTY?: boolean; readonly columns?: number; readonly rows?: number };
@@ -34,6 +35,8 @@ export interface CliContext {
   readonly onOmissions?: (omissions: readonly Omission[]) => void;
   /** Set by `runCli`. Tells a terminal how far a long command is; progress.ts lists those commands. */
   readonly onProgress?: (detail: string) => void;
+  /** Set by `runCli`, with the files of the command line. Add the files that it does not name before any request. */
+  readonly outputs?: OutputGuard;
 }
 
 /** What a top-level command may need in order to define itself. */

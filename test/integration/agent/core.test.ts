@@ -70,7 +70,16 @@ test('`exec --only ssh` sets no PKCS#11 environment variable, and `exec` exits 1
 });
 
 test.each([['/run/own.sock'], [undefined]])('without --ssh-key, `exec` leaves SSH_AUTH_SOCK as %s', (own) => {
-  const args = [AGENT, 'exec', '--config', withoutSsh, '--', 'sh', '-c', 'printenv SSH_AUTH_SOCK || echo unset'];
+  const args = [
+    AGENT,
+    'exec',
+    '--config',
+    withoutSsh,
+    '--',
+    'sh',
+    '-c',
+    'printenv SSH_AUTH_SOCK || echo unset',
+  ];
   const ended = spawnSync(process.execPath, args, { env: { ...process.env, SSH_AUTH_SOCK: own } });
   expect([ended.status, String(ended.stdout)]).toEqual([0, `${own ?? 'unset'}\n`]);
 });

@@ -51,7 +51,16 @@ beforeAll(async () => {
   await admin.admin('CreateKey', { key: APPROVED, purpose: 'sign', algorithms: ['ES256'] });
   const target = `127.0.0.1:${instance.workloadsPort}`;
   const identity = ['--instance', instance.directory, '--as', 'payments', '--target', target];
-  agent = await startAgent(['pkcs11', 'transit', 'ssh', '--ssh-key', PLAIN, '--ssh-key', APPROVED, ...identity]);
+  agent = await startAgent([
+    'pkcs11',
+    'transit',
+    'ssh',
+    '--ssh-key',
+    PLAIN,
+    '--ssh-key',
+    APPROVED,
+    ...identity,
+  ]);
   rpc = await connectRpc(agent.socket);
   await rpc.ok('Initialize', ...HANDSHAKE);
   session = await rpc.open();

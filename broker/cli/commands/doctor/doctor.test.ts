@@ -180,7 +180,7 @@ describe('lastmile doctor', () => {
 
   it('still prints the results if the bug report cannot be written', async () => {
     terminal.doctorReport = REPORT;
-    const { code, out, err } = await terminal.run(['doctor', '--report', 'absent/report.json']);
+    const { code, out, err } = await terminal.run(['doctor', '--report', '/dev/full']);
     expect(code).toBe(1);
     expect(out).toContain('luna');
     expect(err).toContain('cannot write the report');

@@ -51,7 +51,7 @@ export function addKeyCsr(keys: Command, context: CliContext): void {
     connection: CONTROL,
     async prepare({ args, flags }) {
       const names = await requestedNames(context, flags);
-      for (const id of args.key) await checkEarlierFiles(context, flags.outDir, parseKeyOrVersion(id));
+      await checkEarlierFiles(context, flags.outDir, args.key);
       return names;
     },
     run(client, input) {
@@ -97,11 +97,14 @@ function filePrefix(key: string): string {
 async function checkEarlierFiles(
   context: CliContext,
   directory: string,
-  { key, version }: ReturnType<typeof parseKeyOrVersion>,
+  ids: readonly string[],
 ): Promise<void> {
-  const prefix = version === undefined ? filePrefix(key) : `${filePrefix(key)}${version}.`;
+  const prefixes = ids.map(parseKeyOrVersion).map(({ key, version }) => {
+    return version === undefined ? filePrefix(key) : `${filePrefix(key)}${version}.`;
+  });
   for (const name of await readdir(resolve(context.cwd, directory)).catch(() => [])) {
-    if (!name.startsWith(prefix) || !/@\d+(?:\.\d+)?\.csr$/.test(name)) continue;
+    if (!prefixes.some((prefix) => name.startsWith(prefix))) continue;
+    if (!/@\d+(?:\.\d+)?\.csr$/.test(name)) continue;
     await checkDerivedOutput(context, { path: `${directory}/${name}`, form: CSR_FORM });
   }
 }

@@ -241,7 +241,7 @@ function addImport(keys: Command, context: CliContext): void {
     examples: [
       'lastmile keys import legacy/sign --purpose sign --algorithm RS256 --token a --label old-signing-key --as-is',
       'lastmile keys import legacy/sign --purpose sign --algorithm RS256 --token a --label old-signing-key --narrow --dry-run',
-      'lastmile keys import legacy/mint --purpose sign --algorithm ES256 --token a --cka-id b003 --public-key key.pem',
+      'lastmile keys import legacy/mint --purpose sign --algorithm ES256 --token a --cka-id b003 --public-key public.pem',
       'lastmile keys import moved/sign --purpose sign --algorithm ES256 --token a --wrapped key.bin --unwrapping-key 01a0 --mechanism aes-kwp --public-key key.pem',
     ],
     connection: CONTROL,

@@ -2,6 +2,7 @@
 
 import { generateKeyPairSync, X509Certificate } from 'node:crypto';
 import { rm } from 'node:fs/promises';
+import { dirname } from 'node:path';
 import type { Command } from 'commander';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import { replaceFile } from '../../../common/fs/replace-file.ts';
@@ -49,6 +50,7 @@ async function logIn(context: CliContext, flags: ConnectionFlags, usesDevice: bo
     throw new CliError(EXIT.usage, `${profile.file} has no \`login\` block`, {
       advice: 'select another profile with --as, or add the block: see docs/guides/single-sign-on.md',
     });
+  context.outputs?.addOutput(dirname(profile.file), 'the login', 'directory');
   const broker = {
     target: requireProfileField(profile, 'target'),
     brokerId: requireProfileField(profile, 'brokerId'),

@@ -51,6 +51,15 @@ export class Settings {
     return this.#values[name] ?? [];
   }
 
+  /** Returns the files that the settings were read from, and those that they name in any option but `name`. */
+  pathsExcept(name: string): string[] {
+    const others = Object.entries(this.#values).flatMap(([option, values]) =>
+      option === name ? [] : values,
+    );
+    // Evidence sources are JSON.
+    return others.flatMap((value) => value.split('"')).filter((value) => value.startsWith('/'));
+  }
+
   text(name: string): string | undefined {
     return this.list(name).at(-1);
   }
@@ -152,7 +161,7 @@ async function readConfig(file: string, specs: readonly OptionSpec[]): Promise<V
       ? [name, typeof value === 'string' ? value.trimEnd() : value]
       : fail(withYamlMistake(`${file}: unknown setting \`${shownName(key)}\``, key));
   });
-  return normalized(Object.fromEntries(named), specs, dirname(file), file);
+  return { ...normalized(Object.fromEntries(named), specs, dirname(file), file), config: [resolve(file)] };
 }
 
 function readProfile(instance: string, name: string, specs: readonly OptionSpec[]): Values {
@@ -161,7 +170,7 @@ function readProfile(instance: string, name: string, specs: readonly OptionSpec[
     PROFILE_NAMES[key] ?? key.replace(/_|(?=[A-Z])/g, '-').toLowerCase(),
     value,
   ]);
-  return normalized(Object.fromEntries(named), specs, instance, file);
+  return { ...normalized(Object.fromEntries(named), specs, instance, file), 'profile-file': [file] };
 }
 
 function profileFile(instance: string, name: string): ReturnType<typeof readProfileFile> {

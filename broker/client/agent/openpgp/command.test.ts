@@ -1,5 +1,5 @@
 import { generateKeyPairSync } from 'node:crypto';
-import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { linkSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { beforeEach, expect, it, vi } from 'vitest';
@@ -30,6 +30,11 @@ const certify = (key, userId = 'Releases') =>
   run(['certificate'], ['--key', key.key, '--user-id', userId], [key]);
 const signFile = (flags = [], keys = [RELEASE]) =>
   run(['sign', at('file')], ['--public-key', at('key'), ...flags], keys);
+function signOver(create, flags = []) {
+  create();
+  return signFile(['--output', at('x'), ...flags]);
+}
+const PRIVATE_KEY = generateKeyPairSync('ed25519').privateKey.export({ type: 'pkcs8', format: 'pem' });
 const addToKeyFile = (text: string) => writeFileSync(at('key'), text, { flag: 'a' });
 
 beforeEach(async () => {
@@ -78,6 +83,21 @@ it.each([
   ],
   ['a time before the key', () => signFile(['--time', '1']), 'newer than the signing time'],
   ['an output that is the input', () => signFile(['--output', at('file')]), 'is an input'],
+  [
+    'an output that is a link to the input',
+    () => signOver(() => linkSync(at('file'), at('x'))),
+    'is an input',
+  ],
+  [
+    'an output that is the trust bundle',
+    () => signOver(() => writeFileSync(at('x'), 'roots'), ['--trust-bundle', at('x')]),
+    'is an input',
+  ],
+  [
+    'an output that is a private key',
+    () => signOver(() => writeFileSync(at('x'), PRIVATE_KEY)),
+    'private key',
+  ],
   ['a user ID of two lines', () => certify(RELEASE, 'a\nb'), 'one line'],
 ])('signs nothing for %s', async (_what, attempt, message) => {
   await expect(attempt()).rejects.toThrow(message);

@@ -2,6 +2,7 @@
 
 import { accessSync, constants, existsSync, statSync, writeFileSync } from 'node:fs';
 import { dirname, resolve } from 'node:path';
+import { fileId, holdsPrivateKey } from '../../../common/fs/protected-files.ts';
 import { describeLostOutput, printOutput } from '../../../common/fs/standard-streams.ts';
 import type { Command } from '../core/service.ts';
 import { type Settings, UsageError } from '../core/settings.ts';
@@ -65,7 +66,11 @@ export const OPENPGP: Command = {
     const time = settings.text('time') ? settings.count('time') : now;
     if (time > now) throw new UsageError('--time is in the future: give seconds since 1970');
     const statusFd = settings.text('status-fd') && settings.count('status-fd');
-    const write = writer(settings, [...files, ...settings.list('public-key')]);
+    const write = writer(settings, [
+      ...files,
+      ...settings.list('cosigner'),
+      ...settings.pathsExcept('output'),
+    ]);
     const agent = runningAgent(settings) ?? (await open());
     if (action !== 'sign')
       return write(await (action === 'revoke' ? revoke : certify)(agent, settings, time));
@@ -80,11 +85,14 @@ export const OPENPGP: Command = {
 function writer(settings: Settings, inputs: readonly string[]): (output: Buffer | string) => Promise<void> {
   const file = settings.text('output');
   if (file === undefined || file === resolve('-')) return printOutput;
-  if (
-    inputs.some((input) => resolve(input) === file) ||
-    statSync(file, { throwIfNoEntry: false })?.isDirectory()
-  )
+  const id = fileId(file);
+  const isInput = id !== undefined && [0, ...inputs].some((input) => fileId(input) === id);
+  if (isInput || statSync(file, { throwIfNoEntry: false })?.isDirectory()) {
     throw new UsageError(`--output: ${file} is an input or a folder: choose another file`);
+  }
+  if (id !== undefined && holdsPrivateKey(file)) {
+    throw new UsageError(`--output: ${file} is a private key: choose another file`);
+  }
   accessSync(existsSync(file) ? file : dirname(file), constants.W_OK);
   return async (output) => {
     try {

@@ -66,6 +66,7 @@ export function addAuditBundle(audit: Command, context: CliContext): void {
       const trust = await readBundleTrust(context, flags);
       const origins = (await readOriginsOption(context, flags))?.note;
       const file = flags.out ?? `audit-${new Date().toISOString().replace(/[-:.]/g, '')}.bundle`;
+      if (flags.out === undefined) context.outputs?.addOutput(file, 'the bundle');
       return { trust, origins, file };
     },
     async run({ history, brokers }, { context, flags, prepared: { trust, origins, file } }) {

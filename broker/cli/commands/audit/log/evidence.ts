@@ -26,6 +26,7 @@ export function addAuditEvidence(audit: Command, context: CliContext): void {
       return evidence;
     },
     data: ({ content }, { flags }) => (flags.out === undefined ? undefined : content),
+    isPrivate: true,
     text({ kind, content, workload, leafIndex }) {
       const shown = decoded(kind, Buffer.from(content));
       const text = `${kind} presented by ${workload}; log entry ${leafIndex}\n${shown.certificate ?? shown.list ?? json(shown)}`;

@@ -1,6 +1,7 @@
 /** Implements `lastmile client sso`. Each step is idempotent, and the policy that grants access comes last. */
 
 import { existsSync } from 'node:fs';
+import { chmod } from 'node:fs/promises';
 import { basename } from 'node:path';
 import { formatYaml } from '../../../../../policy/source/edit.ts';
 import type { ControlClient } from '../../../../client/control-client.ts';
@@ -93,6 +94,8 @@ export async function setUpSso(
   const caPem = await ca.create();
   for (const { step, file, content } of profiles) {
     if (step === 'create') await writeFiles([[file, content]]);
+    // A replaced file keeps its mode.
+    if (step === 'update' && flags.clientSecretFile !== undefined) await chmod(file, 0o600);
     if (step === 'update') await replaceFile(file, content);
   }
   const grants = ca.isNewKey ? await planGrants(instance, trust, flags, caPem) : preview;
