@@ -7,7 +7,7 @@ import type { SignResponse__Output } from '../proto/gen/lastmile/v1/SignResponse
 import type { VerifyRequest } from '../proto/gen/lastmile/v1/VerifyRequest.ts';
 import { type Bytes, copiedBytes } from './bytes.ts';
 import { type InlineProfileOptions, type ProfileOptions, withProfile } from './connect-options.ts';
-import { DataKeys, envelopeSettings } from './data-keys.ts';
+import { DataKeys } from './data-keys.ts';
 import { DataKeyCache } from './envelope/data-key-cache.ts';
 import { withFormatHint } from './envelope/format-hint.ts';
 import { type EscrowInput, escrowRequest, joinRecord, type RecoverInput, recoverRequest } from './escrow.ts';
@@ -207,7 +207,7 @@ export async function connect(
 ): Promise<LastmileClient> {
   const onUnknownField = checkedOptions(options).strict ? 'refuse' : 'warn';
   checkFields('connect', options, optionsOf('connect'), onUnknownField);
-  const settings = envelopeSettings(options);
+  const settings = { allowAesEnvelopeV3: options.allowAesEnvelopeV3 };
   const transport = await openTransport(withProfile(options));
   const cache = options.dataKeyCache ? new DataKeyCache(options.dataKeyCache) : undefined;
   const dataKeys = new DataKeys(transport, cache, settings);

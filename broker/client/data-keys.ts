@@ -3,15 +3,21 @@
 import { randomUUID } from 'node:crypto';
 import type { EncryptionContext } from '../proto/context-limits.ts';
 import { type DataKeyCache, type FetchedKey, joined } from './envelope/data-key-cache.ts';
-import { DATA_KEY_BYTES, isAesV3, type SaltedVersion, wrappingAssociatedData } from './envelope/envelope.ts';
+import {
+  DATA_KEY_BYTES,
+  isAesV3,
+  type ReaderSettings,
+  type SaltedVersion,
+  wrappingAssociatedData,
+} from './envelope/envelope.ts';
 import { withFormatHint } from './envelope/format-hint.ts';
 import { isGuessLimited } from './envelope/guess-limit.ts';
 import { ENVELOPE_OPERATIONS } from './envelope/operations.ts';
 import { DECRYPT, GENERATE_DATA_KEY, LIST_KEYS, RE_ENCRYPT, RECOVER } from './key-use-methods.ts';
 import { clientClosed } from './transport/connection.ts';
-import { invalidRequest, LastmileError } from './transport/errors.ts';
+import { LastmileError } from './transport/errors.ts';
 import { type CallContext, cancelled } from './transport/retry.ts';
-import type { CallOptions, ConnectOptions, Transport } from './transport/transport.ts';
+import type { CallOptions, Transport } from './transport/transport.ts';
 
 /** What the broker's rules see of a data key. */
 export interface KeyScope {
@@ -21,24 +27,15 @@ export interface KeyScope {
 
 type Fetch = (isShared: boolean, options: CallOptions) => Promise<FetchedKey>;
 
-type EnvelopeSettings = Pick<ConnectOptions, 'envelopeVersion' | 'refuseAesEnvelopeV3'>;
-
-/** Copies the settings from the options of `connect`. @throws LastmileError REQUEST_INVALID */
-export function envelopeSettings({
-  envelopeVersion,
-  refuseAesEnvelopeV3,
-}: EnvelopeSettings): EnvelopeSettings {
-  if (refuseAesEnvelopeV3 === true && envelopeVersion === 3) {
-    throw invalidRequest(
-      '`refuseAesEnvelopeV3` needs `envelopeVersion: 4`, or the client could not open what it seals',
-    );
-  }
-  return { envelopeVersion, refuseAesEnvelopeV3 };
+interface ReEncryption extends KeyScope {
+  readonly ciphertext: Uint8Array;
+  readonly associatedData: Uint8Array;
+  readonly dataKey: boolean;
 }
 
 /** Each method returns a key that the caller wipes. */
 export class DataKeys {
-  readonly settings: EnvelopeSettings;
+  readonly settings: ReaderSettings;
   readonly #transport: Transport;
   readonly #cache: DataKeyCache | undefined;
   readonly #ownsCache: boolean;
@@ -54,7 +51,7 @@ export class DataKeys {
   constructor(
     transport: Transport,
     cache: DataKeyCache | undefined,
-    settings: EnvelopeSettings = {},
+    settings: ReaderSettings = {},
     parent?: DataKeys,
   ) {
     this.settings = settings;
@@ -71,22 +68,20 @@ export class DataKeys {
   /** Returns a data key, and the envelope version for which it is wrapped. */
   generate(scope: KeyScope, options: CallOptions): Promise<FetchedKey> {
     return this.#cached('seal', scope, options, (shared, call) =>
-      this.settings.envelopeVersion === 3
-        ? this.#generateFor(3, scope, shared, call)
-        : this.#transport.asOneCall(call, (admitted) => this.#generateNewest(scope, shared, admitted)),
+      this.#transport.asOneCall(call, (admitted) => this.#generateNewest(scope, shared, admitted)),
     );
   }
 
   /** Looks the key's type up first, because the broker would audit a label for an RSA key as a refusal. */
   async #generateNewest(scope: KeyScope, shared: boolean, options: CallOptions): Promise<FetchedKey> {
-    const call = this.underOneDeadline(options);
+    const call = this.#underOneDeadline(options);
     const expected = this.#newest.get(scope.key) ?? (await this.#sharedLookUp(scope.key, call));
     try {
       return await this.#generateFor(expected, scope, shared, call());
     } catch (error) {
       // An imported key version can have another type than the one before it.
       if (!mayBeOtherKeyType(error)) throw error;
-      const current = await this.lookUpNewest(scope.key, call());
+      const current = await this.#lookUpNewest(scope.key, call());
       if (current === expected) throw error;
       return await this.#generateFor(current, scope, shared, call());
     }
@@ -96,7 +91,7 @@ export class DataKeys {
   async #sharedLookUp(name: string, call: () => CallOptions): Promise<SaltedVersion> {
     const running = this.#runningLookUps.get(name);
     if (running === undefined) {
-      const own = this.lookUpNewest(name, call()).finally(() => this.#runningLookUps.delete(name));
+      const own = this.#lookUpNewest(name, call()).finally(() => this.#runningLookUps.delete(name));
       this.#runningLookUps.set(name, own);
       return await own;
     }
@@ -105,12 +100,12 @@ export class DataKeys {
   }
 
   /** Returns a source of options for the requests of one call. */
-  underOneDeadline(options: CallOptions): () => CallOptions {
+  #underOneDeadline(options: CallOptions): () => CallOptions {
     const context = this.#transport.callContext(options);
     return () => withTimeLeft(options, context);
   }
 
-  async lookUpNewest(name: string, options: CallOptions): Promise<SaltedVersion> {
+  async #lookUpNewest(name: string, options: CallOptions): Promise<SaltedVersion> {
     const { waitForApproval: _wait, emergency: _emergency, ...call } = options;
     const { keys } = await this.#transport.unary(LIST_KEYS, { keys: [name] }, call);
     const listed = keys.find(({ key }) => key === name);
@@ -133,20 +128,13 @@ export class DataKeys {
       .unary(GENERATE_DATA_KEY, request, options)
       .catch(explainDenial('seal'));
     const { plaintext, wrapped, version } = response;
-    const problem = problemWith(response) ?? this.#missingLabel(envelopeVersion, wrapped);
+    const problem = problemWith(envelopeVersion, response);
     if (problem !== undefined) {
       plaintext.fill(0);
       throw problem;
     }
     // A broker that has not logged the key as shared would count its envelopes wrongly.
     return { plaintext, wrapped, version, envelopeVersion, isShared: shared && response.shared };
-  }
-
-  #missingLabel(envelopeVersion: SaltedVersion, wrapped: Uint8Array): LastmileError | undefined {
-    if (this.settings.envelopeVersion === 3) return undefined;
-    if (!isAesV3(envelopeVersion, wrapped)) return undefined;
-    const text = 'the key changed from RSA to AES during the call: seal the value again';
-    return new LastmileError('KEY_UNUSABLE', text, { code: 'FAILED_PRECONDITION', performed: 'yes' });
   }
 
   /**
@@ -187,13 +175,12 @@ export class DataKeys {
   }
 
   reEncrypt(
-    scope: KeyScope,
-    ciphertext: Uint8Array,
-    associatedData: Uint8Array,
+    request: ReEncryption,
     options: CallOptions,
   ): Promise<{ readonly ciphertext: Uint8Array; readonly version: number }> {
+    const { ciphertext } = request;
     const method = { ...RE_ENCRYPT, chargesRetries: isGuessLimited(ciphertext) };
-    const response = this.#transport.unary(method, { ...scope, ciphertext, associatedData }, options);
+    const response = this.#transport.unary(method, request, options);
     return withFormatHint(response, ciphertext).catch(explainDenial('rewrap'));
   }
 
@@ -244,18 +231,20 @@ function mayBeOtherKeyType(error: unknown): boolean {
   return error instanceof LastmileError && ['REQUEST_INVALID', 'KEY_UNUSABLE'].includes(error.reason);
 }
 
-function problemWith({
-  plaintext,
-  wrapped,
-}: Pick<FetchedKey, 'plaintext' | 'wrapped'>): LastmileError | undefined {
+function problemWith(
+  envelopeVersion: SaltedVersion,
+  { plaintext, wrapped }: Pick<FetchedKey, 'plaintext' | 'wrapped'>,
+): LastmileError | undefined {
   if (isGuessLimited(wrapped)) {
     const text =
       'the key has `maxDecryptions`, and an envelope would allow unlimited guesses: use `escrow` or `encrypt`';
     return new LastmileError('KEY_UNUSABLE', text, { code: 'FAILED_PRECONDITION', performed: 'yes' });
   }
-  if (plaintext.length === DATA_KEY_BYTES && wrapped.length > 0) return undefined;
-  return new LastmileError('PROTOCOL_MISMATCH', 'the response has no data key of 32 bytes', {
-    code: 'INTERNAL',
-    performed: 'yes',
-  });
+  if (plaintext.length !== DATA_KEY_BYTES || wrapped.length === 0) {
+    const text = 'the response has no data key of 32 bytes';
+    return new LastmileError('PROTOCOL_MISMATCH', text, { code: 'INTERNAL', performed: 'yes' });
+  }
+  if (!isAesV3(envelopeVersion, wrapped)) return undefined;
+  const text = 'the key changed from RSA to AES during the call: seal the value again';
+  return new LastmileError('KEY_UNUSABLE', text, { code: 'FAILED_PRECONDITION', performed: 'yes' });
 }

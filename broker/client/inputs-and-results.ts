@@ -93,6 +93,8 @@ export interface ReEncryptInput extends DecryptInput {
   readonly addEncryptionContext?: boolean;
   /** Reports that a new data key has replaced this one, for `keys outstanding`. The result has no ciphertext. */
   readonly discard?: boolean;
+  /** Marks a wrapped data key, so that the broker refuses to keep one that a thief may know. `rewrap` sets it. */
+  readonly dataKey?: boolean;
 }
 
 /** The result of `decrypt`. */

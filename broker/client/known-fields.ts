@@ -95,7 +95,12 @@ const INPUTS = {
   } satisfies FieldsOf<CertifyOpenPgpInput>,
   encrypt: { ...ALGORITHM, plaintext: true, ...BOUND } satisfies FieldsOf<EncryptInput>,
   decrypt: DECRYPT,
-  reEncrypt: { ...DECRYPT, addEncryptionContext: true, discard: true } satisfies FieldsOf<ReEncryptInput>,
+  reEncrypt: {
+    ...DECRYPT,
+    addEncryptionContext: true,
+    discard: true,
+    dataKey: true,
+  } satisfies FieldsOf<ReEncryptInput>,
   seal: SEAL,
   sealStream: SEAL,
   open: OPEN,

@@ -2,6 +2,7 @@ import { randomBytes } from 'node:crypto';
 import { Readable } from 'node:stream';
 import { buffer } from 'node:stream/consumers';
 import { describe, expect, it } from 'vitest';
+import { aesV3Envelope } from '../../test/fakes/aes-envelope-v3.ts';
 import { connect, LastmileClient, LastmileError } from './client.ts';
 import { DataKeys } from './data-keys.ts';
 import { DataKeyCache, MAX_CACHED_KEYS } from './envelope/data-key-cache.ts';
@@ -48,6 +49,7 @@ function setUp(limits?, settings = {}) {
       wrapped,
       ciphertext: wrapped,
       version: 3,
+      log: {},
       shared: broker.knowsShared && request.shared,
     };
   };
@@ -75,26 +77,51 @@ it('never retries a guess through `call`, and refuses an unknown field there', a
   await expect(client.call('Decrypt', { key, aad: 'row 1' })).rejects.toThrow('associatedData');
 });
 
-it('does not rewrap an envelope that the reader refuses', async () => {
-  const { ciphertext } = await setUp(undefined, { envelopeVersion: 3 }).seal();
-  const { client, broker } = setUp(undefined, { envelopeVersion: 4, refuseAesEnvelopeV3: true });
-  await expect(client.rewrap({ key, ciphertext })).rejects.toMatchObject({ reason: 'CIPHERTEXT_REJECTED' });
+const CONVERSION = '`lastmile re-encrypt --new-data-key --allow-aes-envelope-v3`';
+const storedV3 = () => aesV3Envelope(setUp().client, { key, plaintext: 'x' });
+
+it('opens version 3 under AES only with `allowAesEnvelopeV3`, also for a stream and a subject', async () => {
+  const ciphertext = await storedV3();
+  const readings = ({ client }) =>
+    [client, client.onBehalfOf('alice')].flatMap((reader) => [
+      reader.open({ key, ciphertext }).then(text),
+      buffer(reader.openStream({ key, ciphertext: Readable.from([ciphertext]) })).then(String),
+    ]);
+  const refusing = setUp({});
+  for (const { reason: error } of await Promise.allSettled(readings(refusing))) {
+    expect(error).toMatchObject({ reason: 'CIPHERTEXT_REJECTED', performed: 'no' });
+    expect(error.message).toContain(CONVERSION);
+    expect(error.message).toContain('`allowAesEnvelopeV3: true`');
+  }
+  expect(refusing.broker.requests).toEqual([]);
+  expect(await Promise.all(readings(setUp({}, { allowAesEnvelopeV3: true })))).toEqual(Array(4).fill('x'));
+});
+
+it.each([false, true])('never rewraps version 3 under AES (allowed: %s)', async (allowAesEnvelopeV3) => {
+  const { client, broker } = setUp(undefined, { allowAesEnvelopeV3 });
+  await expect(client.rewrap({ key, ciphertext: await storedV3() })).rejects.toThrow(CONVERSION);
   expect(broker.requests).toEqual([]);
 });
 
-it('does not rewrap an RSA envelope into one that the reader would refuse', async () => {
-  const { client, broker, seal } = setUp(undefined, { envelopeVersion: 4, refuseAesEnvelopeV3: true });
+it.each([false, true])('never rewraps from RSA to AES (allowed: %s)', async (allowAesEnvelopeV3) => {
+  const { client, broker, seal } = setUp(undefined, { allowAesEnvelopeV3 });
   const aes = broker.prefix;
   broker.prefix = RSA;
   const stored = { key, ciphertext: (await seal()).ciphertext };
   expect((await client.rewrap(stored)).ciphertext).toEqual(stored.ciphertext);
-  broker.before = () => {
-    broker.prefix = aes;
-  };
-  // The key's type changes during the first call, and so before the second.
-  for (const performed of ['yes', 'no']) {
-    await expect(client.rewrap(stored)).rejects.toMatchObject({ reason: 'CIPHERTEXT_REJECTED', performed });
-  }
+  broker.prefix = aes;
+  await expect(client.rewrap(stored)).rejects.toMatchObject({
+    reason: 'CIPHERTEXT_REJECTED',
+    message: expect.stringContaining('`lastmile re-encrypt --new-data-key`'),
+  });
+});
+
+it.each([Buffer.from('wrapped'), RSA])('marks only an envelope as a data key in a rewrap', async (prefix) => {
+  const { client, broker, seal } = setUp();
+  broker.prefix = prefix;
+  await client.rewrap({ key, ciphertext: (await seal()).ciphertext });
+  await client.rewrap({ key, ciphertext: Buffer.concat([prefix, Buffer.alloc(32)]) });
+  expect(broker.requests.slice(1).map(({ dataKey }) => dataKey)).toEqual([true, false]);
 });
 
 it.each([undefined, {}])(
@@ -223,9 +250,9 @@ describe('without the cache', () => {
       () => connect({ dataKeyCache: { maxAgeMs: Number.POSITIVE_INFINITY, maxUses: 1 } }),
     ],
     ['`maxAgeMs` and `maxUses`', () => connect({ dataKeyCache: { maxAgeMs: 1, maxUses: 0 } })],
-    ['3 or 4', () => connect({ envelopeVersion: '4' })],
+    ['4 or unset', () => connect({ envelopeVersion: '4' })],
     ['true or false', () => connect({ envelopeVersion: 4, refuseAesEnvelopeV3: 'true' })],
-    ['needs `envelopeVersion: 4`', () => connect({ envelopeVersion: 3, refuseAesEnvelopeV3: true })],
+    ['`allowAesEnvelopeV3` reads', () => connect({ envelopeVersion: 3 })],
   ])('refuses bad input before it calls the broker: %s (case %#)', async (message, call) => {
     const { client, broker } = setUp();
     await expect(call(client)).rejects.toMatchObject({
@@ -366,12 +393,11 @@ describe('with the cache', () => {
   });
 });
 
-describe.each([4, undefined, null])('with `envelopeVersion: %s`', (envelopeVersion) => {
-  const SETTINGS = { envelopeVersion, refuseAesEnvelopeV3: true };
+describe('the envelope version', () => {
   const versionOf = ({ ciphertext }) => Number(String.fromCharCode(ciphertext[19]));
 
   it('labels the keys of values and streams, also for a subject, and looks the key up once', async () => {
-    const { client, broker, seal } = setUp(undefined, SETTINGS);
+    const { client, broker, seal } = setUp();
     const sealed = [
       await seal({ associatedData: 'row 1' }),
       await client.onBehalfOf('alice').seal({ key, plaintext: 'x' }),
@@ -384,7 +410,7 @@ describe.each([4, undefined, null])('with `envelopeVersion: %s`', (envelopeVersi
   });
 
   it('follows a key from RSA to AES and back, and never writes version 3 under AES', async () => {
-    const { client, broker, seal, wiped } = setUp(undefined, SETTINGS);
+    const { client, broker, seal, wiped } = setUp();
     for (const [prefix, version] of [
       [RSA, 3],
       [broker.prefix, 4],
@@ -397,21 +423,8 @@ describe.each([4, undefined, null])('with `envelopeVersion: %s`', (envelopeVersi
     expect(wiped()).not.toContain(false);
   });
 
-  it('refuses version 3 under AES before it calls the broker, also for a stream and a subject', async () => {
-    const { ciphertext } = await setUp(undefined, { envelopeVersion: 3 }).seal();
-    const { client, broker } = setUp({}, SETTINGS);
-    const refused = { reason: 'CIPHERTEXT_REJECTED', performed: 'no' };
-    for (const reader of [client, client.onBehalfOf('alice')]) {
-      await expect(reader.open({ key, ciphertext })).rejects.toMatchObject(refused);
-      await expect(
-        buffer(reader.openStream({ key, ciphertext: Readable.from([ciphertext]) })),
-      ).rejects.toMatchObject(refused);
-    }
-    expect(broker.requests).toEqual([]);
-  });
-
   it('seals nothing under a guess-limited key, and asks only once', async () => {
-    const { broker, seal, wiped } = setUp({}, SETTINGS);
+    const { broker, seal, wiped } = setUp({});
     broker.prefix = GUESS_LIMITED;
     await expect(seal()).rejects.toMatchObject({ reason: 'KEY_UNUSABLE' });
     expect(wiped()).toEqual([true]);

@@ -1,16 +1,17 @@
 /** Implements `seal` and `open`, which encrypt locally in the envelopes that the CLI also reads and writes. */
 
+import { lastmile } from '../common/command-hint.ts';
 import { type Bytes, joinedBytes } from './bytes.ts';
 import type { DataKeys, KeyScope } from './data-keys.ts';
 import { ByteSource } from './envelope/byte-source.ts';
 import type { FetchedKey } from './envelope/data-key-cache.ts';
 import {
-  assertAccepted,
+  AesV3Error,
   DATA_KEY_BYTES,
-  type EnvelopeHeader,
   isSalted,
   isWrappingAssociatedData,
   openCiphertext,
+  RewrapError,
   readHeader,
   rewrappedHeader,
   sealEnvelope,
@@ -131,33 +132,16 @@ export class EnvelopeCall {
   }
 
   async #rewrapped(stored: Buffer): Promise<Uint8Array[]> {
-    const call = this.#keys.underOneDeadline(this.#options);
-    const reEncrypt = async (wrapped: Uint8Array, bound: Uint8Array): Promise<Uint8Array> => {
-      const { ciphertext, version } = await this.#keys.reEncrypt(this.#scope, wrapped, bound, call());
-      this.#version = version;
-      return ciphertext;
-    };
     const header = await readHeader(ByteSource.of(stored));
+    const reEncrypt = async (ciphertext: Uint8Array, associatedData: Uint8Array): Promise<Uint8Array> => {
+      const request = { ...this.#scope, ciphertext, associatedData, dataKey: header !== undefined };
+      const result = await this.#keys.reEncrypt(request, this.#options);
+      this.#version = result.version;
+      return result.ciphertext;
+    };
     if (header === undefined) return [await reEncrypt(stored, this.#associatedData)];
-    await this.#checkRewrap(header, call());
-    const start = await rewrappedHeader(header, this.#associatedData, async (old, bound) => {
-      const wrapped = Buffer.from(await reEncrypt(old, bound));
-      // The result replaces the stored value, and the key's type may have changed since the check.
-      assertAccepted({ ...header, wrapped }, this.#keys.settings);
-      return wrapped;
-    });
+    const start = await rewrappedHeader(header, this.#associatedData, reEncrypt);
     return [start, stored.subarray(header.bytes.length)];
-  }
-
-  /** Runs before the request, after which `keys outstanding` omits the stored value. @throws EnvelopeError */
-  async #checkRewrap(header: EnvelopeHeader, options: CallOptions): Promise<void> {
-    const { settings } = this.#keys;
-    assertAccepted(header, settings);
-    if (settings.refuseAesEnvelopeV3 !== true || header.version !== 3) return;
-    if ((await this.#keys.lookUpNewest(this.#scope.key, options)) === 3) return;
-    throw new EnvelopeError(
-      'this client rewraps version 3 only under a usable RSA key: call `open`, then `seal`',
-    );
   }
 
   sealStream(input: SealStreamInput): AsyncGenerator<Bytes, void, undefined> {
@@ -214,12 +198,22 @@ export class EnvelopeCall {
 
   #asRejection(verb: string, cause: unknown): unknown {
     if (!(cause instanceof EnvelopeError)) return cause;
-    return new LastmileError('CIPHERTEXT_REJECTED', `cannot ${verb} the ciphertext: ${cause.message}`, {
+    return new LastmileError('CIPHERTEXT_REJECTED', `cannot ${verb} the ciphertext: ${explain(cause)}`, {
       code: 'INVALID_ARGUMENT',
       performed: this.#version === 0 ? 'no' : 'yes',
       cause,
     });
   }
+}
+
+function explain(error: EnvelopeError): string {
+  if (error instanceof AesV3Error) {
+    return `${error.message}. If you stored such envelopes, convert them with ${lastmile`re-encrypt --new-data-key --allow-aes-envelope-v3`}, and read them meanwhile with \`allowAesEnvelopeV3: true\``;
+  }
+  if (error instanceof RewrapError) {
+    return `${error.message}: replace its data key with ${lastmile`re-encrypt --new-data-key`}`;
+  }
+  return error.message;
 }
 
 /** Whoever can write to the database could store an envelope's wrapped key as a value. @throws EnvelopeError */

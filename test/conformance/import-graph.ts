@@ -76,6 +76,7 @@ const CONFINED: Record<string, string[]> = {
     'node:',
     'broker/proto/',
     'broker/common/backoff.ts',
+    'broker/common/command-hint.ts',
     'broker/common/text/',
     'broker/common/fs/protected-files.ts',
     'broker/common/fs/standard-streams.ts',

@@ -3,12 +3,13 @@
 import type { Command } from 'commander';
 import type { DecryptInput, LastmileClient } from '../../client/client.ts';
 import type { ByteSource } from '../../client/envelope/byte-source.ts';
-import { MAX_CIPHERTEXT_BYTES, openCiphertext } from '../../client/envelope/envelope.ts';
+import { AesV3Error, MAX_CIPHERTEXT_BYTES, openCiphertext } from '../../client/envelope/envelope.ts';
 import { EnvelopeError } from '../../client/envelope/frames.ts';
-import { commandName } from '../../common/command-hint.ts';
+import { commandName, lastmile } from '../../common/command-hint.ts';
 import { CliError, EXIT } from '../../common/errors/cli-error.ts';
 import { openCiphertextInput } from '../input/binary-input.ts';
 import {
+  aesV3Options,
   authenticatedFields,
   checkRawOptions,
   encryptionContextOptions,
@@ -23,11 +24,12 @@ import type { CliContext } from '../shared/context.ts';
 import type { FlagsOf } from '../shared/options.ts';
 
 const OWNER_ONLY = 0o600;
+const AES_V3_ADVICE = `if you stored this file, convert it with ${lastmile`re-encrypt FILE --new-data-key --allow-aes-envelope-v3`} and the same associated data and context, or read it with --allow-aes-envelope-v3`;
 
 const OPTIONS = {
   '--associated-data <text>': 'associated data that was used for encryption',
   ...encryptionContextOptions('pair that was used for encryption'),
-  '--refuse-aes-envelope-v3': 'reject an envelope of version 3 under an AES key, which may be forged',
+  ...aesV3Options('read'),
   '--out <file>': 'output file, readable only by its owner (default: standard output)',
   ...RAW_OPTIONS,
   ...KEY_USE_OPTIONS,
@@ -79,6 +81,8 @@ async function* decrypted(
       opened({ key, ciphertext, associatedData }),
     );
   } catch (error) {
+    if (error instanceof AesV3Error)
+      throw new CliError(EXIT.unverified, error.message, { advice: AES_V3_ADVICE });
     if (error instanceof EnvelopeError) throw new CliError(EXIT.unverified, error.message, { cause: error });
     throw error;
   }

@@ -46,6 +46,13 @@ export function authenticatedFields({ associatedData = '', encryptionContext }: 
   return { associatedData: Buffer.from(associatedData), ...(encryptionContext && { encryptionContext }) };
 }
 
+export function aesV3Options(purpose: string) {
+  return {
+    '--allow-aes-envelope-v3': `${purpose} envelopes of version 3 under an AES key, which can be forged`,
+    '--refuse-aes-envelope-v3': 'has no effect',
+  };
+}
+
 export const RAW_OPTIONS = {
   '--raw': 'read data that Lastmile did not encrypt: AES-GCM IV, ciphertext and tag, or one RSA-OAEP block',
   '--key-version <n>': { help: 'with --raw, the key version that decrypts', parse: positiveInteger },

@@ -215,7 +215,9 @@ describe('lastmile-envelope-v3', () => {
     await expect(sealV3(NONE, SALT, LIMITED)).rejects.toThrow('maxDecryptions');
     const sealed = await sealV3(NONE);
     const header = await readHeader(ByteSource.of(sealed));
-    await expect(rewrappedHeader(header!, BOUND, async () => LIMITED)).rejects.toThrow('maxDecryptions');
+    await expect(rewrappedHeader({ ...header!, version: 4 }, BOUND, async () => LIMITED)).rejects.toThrow(
+      'maxDecryptions',
+    );
     sealed.set(LIMITED.subarray(0, 7), MAGIC.length + 4);
     await expect(readHeader(ByteSource.of(sealed))).rejects.toThrow('maxDecryptions');
   });

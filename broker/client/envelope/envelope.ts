@@ -69,16 +69,23 @@ export function isAesV3(version: EnvelopeVersion, wrapped: Uint8Array): boolean 
 }
 
 export interface ReaderSettings {
-  readonly refuseAesEnvelopeV3?: boolean | undefined;
+  readonly allowAesEnvelopeV3?: boolean | undefined;
 }
 
-/** Call it before the wrapped key goes to the broker or the cache. @throws EnvelopeError */
-export function assertAccepted(header: EnvelopeHeader, { refuseAesEnvelopeV3 }: ReaderSettings): void {
-  if (refuseAesEnvelopeV3 !== true) return;
-  if (!isAesV3(header.version, header.wrapped)) return;
-  throw new EnvelopeError(
-    'this reader refuses envelopes of version 3 under an AES key: this one was not converted, or is forged',
-  );
+/** Any result of `encrypt` without associated data can pass for the wrapped key of such an envelope. */
+export class AesV3Error extends EnvelopeError {
+  constructor() {
+    super('it is an envelope of version 3 under an AES key, which can be forged');
+  }
+}
+
+/** The envelope can move to the active key version only with a new data key. */
+export class RewrapError extends EnvelopeError {}
+
+/** Call it before the wrapped key goes to the broker or the cache. @throws AesV3Error */
+export function assertAccepted(header: EnvelopeHeader, { allowAesEnvelopeV3 }: ReaderSettings): void {
+  if (allowAesEnvelopeV3 === true) return;
+  if (isAesV3(header.version, header.wrapped)) throw new AesV3Error();
 }
 
 /** Returns undefined, and consumes nothing, if the input is not an envelope. @throws EnvelopeError */
@@ -102,12 +109,10 @@ export async function rewrappedHeader(
   associatedData: Uint8Array,
   rewrap: WrappedKeyCall,
 ): Promise<Buffer> {
-  if (version === 1) {
-    throw new EnvelopeError(
-      'it was created by an earlier version, and cannot be rewrapped: replace its data key',
-    );
-  }
+  if (version === 1) throw new RewrapError('an envelope of version 1 cannot be rewrapped');
+  if (isAesV3(version, wrapped)) throw new AesV3Error();
   const rewrapped = await rewrap(wrapped, wrappingAssociatedData(version, associatedData));
+  if (isAesV3(version, rewrapped)) throw new RewrapError('its key changed from RSA to AES');
   return headerBytes(version, rewrapped, salt, commitment);
 }
 

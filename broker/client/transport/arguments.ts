@@ -158,7 +158,10 @@ const OPTION_RULES = Object.entries<OptionRule>({
     'an object with `maxAgeMs` and `maxUses`, both integers of 1 or more',
     (value) => value === false || ['maxAgeMs', 'maxUses'].every((name) => isCount(Object(value)[name])),
   ],
-  envelopeVersion: ['3 or 4', (value) => value === 3 || value === 4],
+  envelopeVersion: [
+    '4 or unset, because version 3 can be forged; `allowAesEnvelopeV3` reads stored ones',
+    (value) => value === 4,
+  ],
   allowAesEnvelopeV3: BOOLEAN,
   refuseAesEnvelopeV3: BOOLEAN,
   onRetry: FUNCTION,

@@ -49,11 +49,8 @@ export interface ConnectOptions extends IdentityOptions {
   readonly maxInFlight?: number;
   /** Lets `seal` and `open` reuse data keys. Such uses are not audited, and a freeze reaches them up to `maxAgeMs` late. */
   readonly dataKeyCache?: DataKeyCacheOptions | undefined;
-  /**
-   * What `seal` writes with an AES key. Version 4 keeps wrapped data keys apart from the results of `encrypt`.
-   * Defaults to 4. An RSA key always uses 3.
-   */
-  readonly envelopeVersion?: 3 | 4 | undefined;
+  /** @deprecated Has no effect. */
+  readonly envelopeVersion?: 4 | undefined;
   /** Reads envelope version 3 under an AES key, which a result of `encrypt` can forge, until stored ones are converted. */
   readonly allowAesEnvelopeV3?: boolean | undefined;
   /** @deprecated Has no effect. */

@@ -91,7 +91,7 @@ export class Product implements AsyncDisposable {
     const source = sourceOf(input);
     const header = await readHeader(source);
     if (header === undefined) throw new EnvelopeError('not an envelope');
-    assertAccepted(header, vector);
+    assertAccepted(header, { allowAesEnvelopeV3: vector.refuseAesEnvelopeV3 !== true });
     const unwrap = (wrapped: Uint8Array, callers: Uint8Array) => this.decrypt(wrapped, callers, context);
     return await buffer(openEnvelope(header, associatedData, source, unwrap));
   }

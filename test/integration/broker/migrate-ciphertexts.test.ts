@@ -5,6 +5,7 @@ import { createCipheriv } from 'node:crypto';
 import { appendFileSync, cpSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, beforeAll, expect, it } from 'vitest';
+import { aesV3Envelope } from '../../fakes/aes-envelope-v3.ts';
 import { runCommand } from '../../fakes/commands/run-command.ts';
 import { type RunningInstance, startInstance } from '../../fakes/instance/instance.ts';
 import { entries, operator, status, workload } from '../../fakes/instance/instance-clients.ts';
@@ -52,7 +53,7 @@ beforeAll(async () => {
       await placeForeign({ directory, token: 'a' }, { make: 'hmac', keyType: 0x1f, ckaId: 'c0', bytes: 32 });
     },
   });
-  client = await workload(instance, 'payments', { envelopeVersion: 3 });
+  client = await workload(instance, 'payments');
   admin = await operator(instance);
   mkdirSync(at('cards'));
   for (let i = 0; i < 20; i++) writeFileSync(at(`cards/${i}`), record(`card ${i}`));
@@ -194,12 +195,9 @@ it('the documented recovery program decrypts every AES ciphertext format through
     }).toString();
   expect(decrypt(`vault:v2:${readFileSync(at('cards/3'), 'base64')}`)).toBe('card 3');
   expect(decrypt(readFileSync(at('large')), { CONTEXT: '{"customer":"Zoë","table":"cards"}' })).toBe(large);
-  writeFileSync(
-    at('sealed'),
-    (await client.seal({ key, plaintext: large, associatedData: 'row' })).ciphertext,
-  );
+  writeFileSync(at('sealed'), await aesV3Envelope(client, { key, plaintext: large, associatedData: 'row' }));
   expect(decrypt(readFileSync(at('sealed')), { ASSOCIATED_DATA: 'row' })).toBe(large);
-  await run('re-encrypt sealed --new-data-key --envelope-version 4 --associated-data row --as payments');
+  await run('re-encrypt sealed --new-data-key --allow-aes-envelope-v3 --associated-data row --as payments');
   expect(decrypt(readFileSync(at('sealed')), { ASSOCIATED_DATA: 'row' })).toBe(large);
   const header = `\0\x11\x01\0\0\0\x01${key}`;
   const ciphertext = Buffer.concat([

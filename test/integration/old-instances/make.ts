@@ -462,7 +462,7 @@ async function sealFields(instance: RunningInstance, algorithm: string): Promise
       `keys create ${key} --purpose encrypt --algorithm ${algorithm} --token a --as operator`,
     );
     const dataKeyCache = isCached ? DATA_KEY_CACHE : undefined;
-    await using ledger = await release.connectLedger(instance, { envelopeVersion: 3, dataKeyCache });
+    await using ledger = await release.connectLedger(instance, { dataKeyCache });
     // An RSA key cannot bind a context.
     const encryptionContext = algorithm === 'A256GCM' ? ENCRYPTION_CONTEXT : {};
     for (const row of [1, 2]) {

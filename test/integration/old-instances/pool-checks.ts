@@ -1,6 +1,8 @@
 /** Checks the budgets, pool claims, fields and cut-off that both the standalone and the cluster fixture hold. */
 
 import { expect } from 'vitest';
+import { ByteSource } from '../../../broker/client/envelope/byte-source.ts';
+import { isAesV3, readHeader } from '../../../broker/client/envelope/envelope.ts';
 import { issueSvid, refusal, workload } from '../../fakes/instance/instance-clients.ts';
 import { lastmileIn } from './audit-checks.ts';
 import { svidOptions } from './logins.ts';
@@ -30,7 +32,7 @@ export const POOL_CHECKS: Record<string, (served: Served) => Promise<void>> = {
     await expect(ledger.claimKey(POOL)).rejects.toThrow('has no unused ES256 key');
   },
 
-  'opens each version 3 field, with and without a cache, and only in its row': expectFieldsToOpen,
+  'opens each field, with and without a cache, and only in its row': expectFieldsToOpen,
 
   async 'refuses a certificate from before the cut-off, and accepts a later one'(served) {
     // The CA backdates by 5 minutes.
@@ -56,10 +58,18 @@ export async function expectAcceptedGap(served: Served, source: string): Promise
 export async function expectFieldsToOpen(served: Served): Promise<void> {
   expect(served.made.fields.map(({ key }) => key)).toEqual(FIELD_KEYS.flatMap(({ key }) => [key, key]));
   for (const dataKeyCache of [undefined, DATA_KEY_CACHE]) {
-    await using ledger = await workload(served, 'ledger', { ...SLOW, dataKeyCache });
+    await using plain = await workload(served, 'ledger', { ...SLOW, dataKeyCache });
+    await using allowing = await workload(served, 'ledger', {
+      ...SLOW,
+      dataKeyCache,
+      allowAesEnvelopeV3: true,
+    });
     for (const { plaintext, ...stored } of served.made.fields) {
       const field = { ...stored, ciphertext: Buffer.from(stored.ciphertext, 'base64') };
-      expect(field.ciphertext.toString('latin1')).toMatch(/^lastmile-envelope-v3\n/);
+      const { version, wrapped } = await readHeader(ByteSource.of(field.ciphertext));
+      const needsOption = isAesV3(version, wrapped);
+      if (needsOption) await expect(plain.open(field)).rejects.toThrow('allowAesEnvelopeV3');
+      const ledger = needsOption ? allowing : plain;
       expect(Buffer.from((await ledger.open(field)).plaintext).toString(), field.key).toBe(plaintext);
       const moved = ledger.open({ ...field, associatedData: 'cards/3' });
       expect((await refusal(moved)).reason, field.key).toBe('CIPHERTEXT_REJECTED');

@@ -68,7 +68,7 @@ export async function leaveVersion4Envelopes(release: Release, at: At): Promise<
 
   const fields: SealedField[] = [];
   for (const dataKeyCache of [undefined, DATA_KEY_CACHE]) {
-    await using ledger = await release.connectLedger(at, { envelopeVersion: 4, dataKeyCache });
+    await using ledger = await release.connectLedger(at, { dataKeyCache });
     for (const row of [1, 2]) {
       const field = {
         key,

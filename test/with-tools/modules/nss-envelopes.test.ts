@@ -119,9 +119,8 @@ it.each([
 
 it.each([
   [2, '', true],
-  [3, '', true],
   [4, '', true],
-  [3, '--new-data-key ', false],
+  [3, '--new-data-key --allow-aes-envelope-v3 ', false],
 ] as const)(
   'adds a context to version %d under an AES key with "%s"',
   async (envelopeVersion, flag, keepsFrames) => {

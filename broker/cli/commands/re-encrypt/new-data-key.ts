@@ -48,15 +48,21 @@ export class NewDataKey {
     return await toBuffer(this.#seal(ByteSource.of(plaintext))).finally(() => plaintext.fill(0));
   }
 
+  /** The new wrapped key. Read it once the new envelope is complete. */
+  get made(): { readonly wrapped: Uint8Array; readonly version: number } {
+    if (this.#made === undefined) throw new Error('the new envelope is not written yet');
+    return this.#made;
+  }
+
   /**
-   * Removes the old ciphertext from `keys outstanding`, and returns the new wrapped key. Call it as late as possible
-   * before the old one is overwritten, so that a failure leaves it counted.
+   * Removes the old ciphertext from `keys outstanding`. Call it as late as possible before the old one is overwritten,
+   * so that a failure leaves it counted.
    */
-  async discardOld(): Promise<{ readonly wrapped: Uint8Array; readonly version: number }> {
+  async discardOld(): Promise<void> {
     const { context, client, flags } = this.#run;
     const opened = this.#opened;
-    const made = this.#made;
-    if (opened === undefined || made === undefined) throw new Error('the new envelope is not written yet');
+    if (opened === undefined || this.#made === undefined)
+      throw new Error('the new envelope is not written yet');
     const discarded = callWithApproval(context, flags, (options) =>
       client.reEncrypt({ ...opened, discard: true }, followUp(options, `discard\0${this.#item}`)),
     );
@@ -67,7 +73,6 @@ export class NewDataKey {
         `the broker did not record that a raw ciphertext is replaced (${error.reason}), so destroying its key version may need --accept-reads`,
       );
     });
-    return made;
   }
 
   async #decrypt(input: StoredInput): Promise<Uint8Array> {

@@ -1,7 +1,7 @@
 /** Remembers which envelopes got a new data key, because the file alone looks the same after a mere rewrap. */
 
 import { hash } from 'node:crypto';
-import { appendFile, readFile } from 'node:fs/promises';
+import { appendFile, readFile, rm } from 'node:fs/promises';
 import { resolve } from 'node:path';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 
@@ -38,5 +38,10 @@ export class ProgressFile {
 
   add(wrapped: Uint8Array): Promise<void> {
     return appendFile(this.#path, `\n${hash('sha256', wrapped)}`);
+  }
+
+  /** Call it once the run is complete. The data keys that the file lists may be exposed by the time of another run. */
+  remove(): Promise<void> {
+    return rm(this.#path, { force: true });
   }
 }

@@ -1,6 +1,7 @@
 /** Re-encrypts one file in place. */
 
 import { type FileHandle, open } from 'node:fs/promises';
+import type { ReEncryptInput } from '../../../client/client.ts';
 import { ByteSource } from '../../../client/envelope/byte-source.ts';
 import {
   assertAccepted,
@@ -105,15 +106,14 @@ async function newBeginning(
   const { context, client, flags } = run;
   const item = itemName(path, input.ciphertext);
   let isChanged = false;
-  const again = async (request: StoredInput): Promise<Uint8Array> => {
+  const again = async (request: ReEncryptInput): Promise<Uint8Array> => {
     const { ciphertext, isContextAdded } = await reEncryptItem(context, client, flags, item, request);
     isChanged = isContextAdded;
     return ciphertext;
   };
   if (header !== undefined) {
-    await run.checkRewrap(header);
     const bytes = await rewrappedHeader(header, input.associatedData, (ciphertext, associatedData) =>
-      again({ ...input, ciphertext, associatedData }),
+      again({ ...input, ciphertext, associatedData, dataKey: true }),
     );
     return { bytes, isChanged };
   }
@@ -143,8 +143,8 @@ async function replaceDataKey(files: FileRun, path: string): Promise<Outcome> {
   const replacement = new NewDataKey(run, itemName(path, header.wrapped), input);
   const content = replacement.fromEnvelope(header, new ByteSource(chunksFrom(file, length)));
   await replaceContent({ path, file, before }, content, async () => {
-    const { wrapped } = await replacement.discardOld();
-    await progress?.add(wrapped);
+    await replacement.discardOld();
+    await progress?.add(replacement.made.wrapped);
   });
   return 'reEncrypted';
 }

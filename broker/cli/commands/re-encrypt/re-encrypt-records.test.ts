@@ -1,4 +1,5 @@
-import { afterAll, beforeEach, expect, it } from 'vitest';
+import { hash } from 'node:crypto';
+import { afterAll, beforeEach, describe, expect, it } from 'vitest';
 import { CommandLine } from '../../../../test/fakes/commands/command-line.ts';
 import { refusal } from '../../../../test/fakes/network/fake-broker.ts';
 import { ciphertextHeader, joinCiphertext } from '../../../keys/ciphertext.ts';
@@ -20,7 +21,7 @@ const run = (lines: string | Buffer, flags = '') =>
     stdin: Buffer.from(lines),
   });
 const convert = (record: object, flags = '') =>
-  run(JSON.stringify({ id: 1, ciphertext: 'AAAZ', ...record }), flags);
+  run(JSON.stringify({ id: 1, ciphertext: 'A+A=', ...record }), flags);
 const refuse = (...how: Parameters<typeof refusal>) =>
   cli.broker.answers.set('ReEncrypt', () => {
     throw refusal(...how);
@@ -56,7 +57,7 @@ it('prints each id unchanged, on one line of JSON that is safe on a terminal', a
 });
 
 it('fails on a row that is not UTF-8, and converts the others', async () => {
-  const row = '{"id":"Müller","ciphertext":"AAAA","encryptionContext":{"customer":"Müller"}}\n';
+  const row = '{"id":"Müller","ciphertext":"A+A=","encryptionContext":{"customer":"Müller"}}\n';
   const lines = Buffer.concat([Buffer.from(row), Buffer.from(row, 'latin1')]);
   expect(await run(lines, '--add-context')).toMatchObject({
     code: 1,
@@ -85,26 +86,92 @@ it.each([
 it.each([
   ['++//\nAA==\n', '', 'fbefff00', '+/8='],
   ['++//\r\nAA==\r\n', '', 'fbefff00', '+/8='],
-  ['--__AA', '', 'fbefff00', '+/8='],
+  ['--__AA', '', 'fbefff00', '-_8'],
+  ['--__AA==', '', 'fbefff00', '-_8='],
+  ['++//AA', '', 'fbefff00', '+/8'],
+  ['AAAA', '--output-encoding base64url-padded', '000000', '-_8='],
+  ['AAAA', '--output-encoding base64-unpadded', '000000', '+/8'],
   ['--__AA==', '--output-encoding base64url', 'fbefff00', '-_8'],
   ['base64:type252:++//\nAA==', '', 'fbefff00', '+/8='],
   ['\\xc0de', '', 'c0de', '\\xfbff'],
   ['vault:v1:wN4=', '', 'c0de', 'vault:v7:+/8='],
   ['wN4=', '--output-encoding vault', 'c0de', 'vault:v7:+/8='],
-  ['c0de', '', '73475e', '+/8='],
-  ['0xc0', '', 'd31734', '+/8='],
+  ['c0de', '--output-encoding base64', '73475e', '+/8='],
+  ['0xc0', '--output-encoding base64', 'd31734', '+/8='],
   ['c0de', '--input-encoding hex', 'c0de', 'fbff'],
-  ['0xC0DE', '--input-encoding hex', 'c0de', 'fbff'],
-  ["X'C0DE'", '--input-encoding hex', 'c0de', 'fbff'],
+  ['C0DE', '--input-encoding hex', 'c0de', 'FBFF'],
+  ['0xC0DE', '--input-encoding hex', 'c0de', '0xFBFF'],
+  ["X'C0DE'", '--input-encoding hex', 'c0de', "X'FBFF'"],
 ])('reads %j with flags %j as %s and prints %s', async (text, flags, bytes, ciphertext) => {
   const { out } = await convert({ ciphertext: text, associatedData: text }, flags);
   expect(out).toBe(`${JSON.stringify({ id: 1, ciphertext })}\n`);
   expect([cli.seen.ciphertext, cli.seen.associatedData].map(hex)).toEqual([bytes, bytes]);
 });
 
-it('warns only if it changes the alphabet', async () => {
-  expect((await convert({ ciphertext: '--__' })).err).toContain('--output-encoding base64url');
-  expect((await convert({})).err).toBe('1 re-encrypted\n');
+describe('a base64 record that does not show its form', () => {
+  const rows = (texts: string[]) =>
+    texts.map((ciphertext, id) => JSON.stringify({ id, ciphertext })).join('\n');
+  const printed = (out: string) => out.match(/(?<="ciphertext":")[^"]*/g) ?? [];
+  /** The result shows its alphabet, and is `growth` bytes longer. */
+  const resultOf = (bytes: Uint8Array, growth: number) => Buffer.alloc(bytes.length + growth, 0xfb);
+  function answer(growth: number): unknown[] {
+    const requests: unknown[] = [];
+    cli.broker.answers.set('ReEncrypt', ({ ciphertext }) => {
+      requests.push(ciphertext);
+      return { ciphertext: resultOf(ciphertext as Buffer, growth), version: 7, log: {} };
+    });
+    return requests;
+  }
+
+  it.each([
+    { alphabet: 'base64', omitPadding: false },
+    { alphabet: 'base64', omitPadding: true },
+    { alphabet: 'base64url', omitPadding: false },
+    { alphabet: 'base64url', omitPadding: true },
+  ] as const)('takes it from earlier and later records: %j', async (form) => {
+    answer(1);
+    const generated = Array.from({ length: 40 }, (_, i) =>
+      hash('sha256', `${i}`, 'buffer').subarray(0, 3 + (i % 20)),
+    );
+    const values = [Buffer.alloc(3), ...generated, Buffer.alloc(3)];
+    const { code, out, err } = await run(rows(values.map((bytes) => bytes.toBase64(form))));
+    expect([code, err]).toEqual([0, '42 re-encrypted\n']);
+    expect(printed(out)).toEqual(values.map((bytes) => resultOf(bytes, 1).toBase64(form)));
+  });
+
+  it.each([
+    [['AAA='], []],
+    [['AAA'], []],
+    [
+      ['A+A=', 'AAA=', 'A-A='],
+      ['+/s=', '-_s='],
+    ],
+  ])('fails without a request if %j leave its alphabet open', async (texts, results) => {
+    const requests = answer(0);
+    const { code, out, err } = await run(rows(texts));
+    expect([code, printed(out), requests.length]).toEqual([1, results, results.length]);
+    expect(err).toMatch(/base64 or base64url\nnext: add --output-encoding/);
+  });
+
+  it('needs no padding to be shown if the result has none', async () => {
+    answer(0);
+    expect(printed((await run(rows(['A-AA']))).out)).toEqual(['-_v7']);
+  });
+
+  it('fails if the result needs the padding, and then sends no more such records', async () => {
+    const requests = answer(1);
+    const { code, out, err } = await run(rows(Array(100).fill('A-AA')));
+    expect([code, out]).toEqual([1, '']);
+    expect(err).toMatch(/is padded\nnext: add --output-encoding/);
+    expect(requests.length).toBeLessThan(50);
+  });
+
+  it('holds a limited number of records while it waits for one that shows the form', async () => {
+    answer(0);
+    const nulls = '{"id":1,"ciphertext":null}\n'.repeat(1000);
+    const { code, out } = await run(`${rows(['AAA='])}\n${nulls}${rows(['A-A='])}`);
+    expect([code, printed(out)]).toEqual([1, ['-_s=']]);
+  });
 });
 
 it('copies NULL without a request, even if the customer is NULL too', async () => {
@@ -119,7 +186,7 @@ it('copies NULL without a request, even if the customer is NULL too', async () =
 it('never rounds the id of a row or a customer', async () => {
   const context = '{"customer":18446744073709551615}';
   for (const form of [context, JSON.stringify(context)]) {
-    const { out } = await run(`{"id":9007199254740993,"ciphertext":"AAAA","encryptionContext":${form}}`);
+    const { out } = await run(`{"id":9007199254740993,"ciphertext":"A+A=","encryptionContext":${form}}`);
     expect(out).toContain('{"id":9007199254740993,');
     expect(cli.seen.encryptionContext).toEqual({ customer: '18446744073709551615' });
   }
@@ -127,7 +194,7 @@ it('never rounds the id of a row or a customer', async () => {
 
 it('reads a byte order mark, CRLF and an array with one row on each line', async () => {
   expect(
-    await run('\ufeff[{"id":1.0,"ciphertext":"AAAA"}, \r\n {"id":"2","ciphertext":"AAAA"}]\r\n'),
+    await run('\ufeff[{"id":1.0,"ciphertext":"A+A="}, \r\n {"id":"2","ciphertext":"A+A="}]\r\n'),
   ).toMatchObject({
     code: 0,
     out: '{"id":1,"ciphertext":"+/8="}\n{"id":"2","ciphertext":"+/8="}\n',
@@ -170,16 +237,16 @@ it('suggests the option only for a rejected record that looks like hex', async (
   refuse('CIPHERTEXT_REJECTED', 'no', 'rejected');
   for (const ciphertext of ['c0de', 'C0DE00', '0xc0de', "X'C0DE'"])
     expect((await convert({ ciphertext })).err).toContain(option);
-  for (const ciphertext of ['wN4=', '\\xc0de', ''])
+  for (const ciphertext of ['w+4=', '\\xc0de', ''])
     expect((await convert({ ciphertext })).err).not.toContain(option);
   expect((await convert({ ciphertext: 'c0de' }, option)).err).not.toContain(option);
   refuse('POLICY_DENIED', 'no', 'denied');
-  expect((await convert({ ciphertext: 'c0de' })).err).not.toContain(option);
+  expect((await convert({ ciphertext: 'c0de' }, '--output-encoding base64')).err).not.toContain(option);
 });
 
 it('advises one request id for all records whose outcome is unknown', async () => {
   refuse('INTERNAL', 'unknown', 'failed');
-  const { err } = await run('{"id":1,"ciphertext":"AAAA"}\n{"id":2,"ciphertext":"AAAA"}');
+  const { err } = await run('{"id":1,"ciphertext":"A+A="}\n{"id":2,"ciphertext":"A+A="}');
   const ids = err.match(/--request-id \S+/g)!;
   expect(ids).toEqual([ids[0], ids[0]]);
 });
@@ -196,7 +263,7 @@ it("derives a record's request id from its ciphertext, and not from its associat
   };
   const first = await idOf({ associatedData: 'AAAA' });
   expect(await idOf({ associatedData: 'BBBB' })).toBe(first);
-  expect(await idOf({ associatedData: 'AAAA', ciphertext: 'BBBB' })).not.toBe(first);
+  expect(await idOf({ associatedData: 'AAAA', ciphertext: 'B+A=' })).not.toBe(first);
 });
 
 it('converts a JSON array on one line, and names the record that fails', async () => {

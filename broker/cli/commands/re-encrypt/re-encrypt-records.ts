@@ -18,11 +18,12 @@ import type { ReEncryptRun, StoredInput } from './re-encrypt-run.ts';
 import {
   type Column,
   decodeColumn,
-  encodeColumn,
+  FORMS,
   type InputEncoding,
   looksLikeHex,
   type OutputEncoding,
 } from './record-encodings.ts';
+import { RecordForms } from './record-forms.ts';
 import {
   contextOfRow,
   ESCAPED_TWICE,
@@ -39,31 +40,21 @@ interface RecordFlags extends ReEncryptFlags {
 }
 
 const HEX_ADVICE = 'the record looks like hex, but was read as base64: add --input-encoding hex';
-const BASE64URL_WARNING =
-  'warning: base64url records were printed in base64; to keep base64url, add --output-encoding base64url\n';
 
 /** Prints the results in input order, and returns how many records failed. A failure does not stop the others. */
 export async function reEncryptRecords(run: ReEncryptRun<RecordFlags>, concurrency: number): Promise<number> {
   const { context, flags } = run;
   const counts = { done: 0, nulls: 0, failed: 0 };
-  let hasChangedAlphabet = false;
+  const forms = new RecordForms(flags.outputEncoding && FORMS[flags.outputEncoding]);
 
-  const outputEncoding = ({ encoding }: Column): OutputEncoding => {
-    if (flags.outputEncoding !== undefined) return flags.outputEncoding;
-    if (encoding !== 'base64url') return encoding;
-    // Some values of a base64url column are valid base64, so following each row would mix the alphabets.
-    hasChangedAlphabet = true;
-    return 'base64';
-  };
-  const convertRow = async (row: Row): Promise<string | null> => {
-    const stored = readColumn(row, 'ciphertext', flags);
+  const convertRow = async (row: Row, stored: Column | undefined): Promise<string | null> => {
     if (stored === undefined) {
       counts.nulls++;
       return null;
     }
-    const result = await reEncryptRecord(run, row, stored.bytes).catch(asInvalidRecord);
+    const text = await reEncryptRecord(run, forms, row, stored);
     counts.done++;
-    return encodeColumn(result.ciphertext, outputEncoding(stored), result.version);
+    return text;
   };
   const reportFailure = async (where: string, error: unknown, row?: Row): Promise<void> => {
     const report = failureReportOf(error);
@@ -75,14 +66,12 @@ export async function reEncryptRecords(run: ReEncryptRun<RecordFlags>, concurren
       `${where}: ${formatReport(isHex ? { ...report, advice: HEX_ADVICE } : report)}`,
     );
   };
-  const convertRecord = async ({ where, record, error }: InputRecord): Promise<string> => {
-    let row: Row | undefined;
+  const convertRecord = async ({ where, row, stored, error }: InputRecord): Promise<string> => {
     try {
-      if (error !== undefined) throw error;
-      row = rowOf(record);
-      return formatRow(row.id, await convertRow(row));
+      if (error !== undefined || row === undefined) throw error;
+      return formatRow(row.id, await convertRow(row, stored));
     } catch (cause) {
-      await reportFailure(where, cause, row);
+      await reportFailure(where, asInvalidRecord(run.missingOptions.note(cause)), row);
       return '';
     }
   };
@@ -90,10 +79,10 @@ export async function reEncryptRecords(run: ReEncryptRun<RecordFlags>, concurren
   // Latin-1 keeps every byte, so that `parseLine` can refuse the lines that are not UTF-8.
   const input = Readable.from(context.stdin, { objectMode: false }).setEncoding('latin1');
   const lines = splitLines(input, 'standard input', Number.POSITIVE_INFINITY);
-  for await (const text of Readable.from(recordsIn(lines)).map(convertRecord, { concurrency })) {
+  const records = forms.complete(recordsIn(lines, flags));
+  for await (const text of Readable.from(records).map(convertRecord, { concurrency })) {
     await write(context.stdout, text);
   }
-  if (hasChangedAlphabet) await write(context.stderr, BASE64URL_WARNING);
   const { done, nulls, failed } = counts;
   await write(context.stderr, `${done} re-encrypted${nulls > 0 ? `, ${nulls} null` : ''}\n`);
   return failed;
@@ -101,60 +90,79 @@ export async function reEncryptRecords(run: ReEncryptRun<RecordFlags>, concurren
 
 interface InputRecord {
   readonly where: string;
-  readonly record?: unknown;
-  /** Set instead of `record` if the line cannot be parsed. */
+  readonly row?: Row | undefined;
+  /** Undefined for NULL. */
+  readonly stored?: Column | undefined;
+  /** Set if the record cannot be read. */
   readonly error?: unknown;
 }
 
-async function* recordsIn(lines: AsyncIterable<string>): AsyncGenerator<InputRecord> {
+async function* recordsIn(lines: AsyncIterable<string>, flags: RecordFlags): AsyncGenerator<InputRecord> {
   let number = 0;
-  for await (const line of lines) yield* recordsOfLine(line, `line ${++number}`);
+  for await (const line of lines) yield* recordsOfLine(line, `line ${++number}`, flags);
 }
 
-function recordsOfLine(line: string, where: string): InputRecord[] {
+function recordsOfLine(line: string, where: string, flags: RecordFlags): InputRecord[] {
   try {
     const records = parseLine(Buffer.from(line, 'latin1'));
-    if (records.length === 1) return [{ where, record: records[0] }];
-    return records.map((record, i) => ({ where: `${where}, record ${i + 1}`, record }));
+    if (records.length === 1) return [readRecord(records[0], where, flags)];
+    return records.map((record, i) => readRecord(record, `${where}, record ${i + 1}`, flags));
   } catch (error) {
     return [{ where, error }];
   }
 }
 
+function readRecord(record: unknown, where: string, flags: RecordFlags): InputRecord {
+  let row: Row | undefined;
+  try {
+    row = rowOf(record);
+    return { where, row, stored: readColumn(row, 'ciphertext', flags) };
+  } catch (error) {
+    return { where, row, error };
+  }
+}
+
 async function reEncryptRecord(
   run: ReEncryptRun<RecordFlags>,
+  forms: RecordForms,
   row: Row,
-  stored: Buffer,
-): Promise<{ readonly ciphertext: Uint8Array; readonly version: number }> {
+  { bytes: stored, form }: Column,
+): Promise<string> {
   const { context, client, flags } = run;
   const frames = ByteSource.of(stored);
   const header = await readHeader(frames);
   const input = requestFor(row, header?.wrapped ?? stored, flags);
   // Request ids are audited, so they must not depend on the associated data, which could then be guessed.
   const item = JSON.stringify([String(row.id), row.ciphertext, row.iv, row.tag, input.encryptionContext]);
+  if (header !== undefined) assertAccepted(header, flags);
+  forms.assertWritable(form);
   if (header === undefined) {
     await run.warnIfDataKey(input.ciphertext);
-    return await reEncryptItem(context, client, flags, item, input);
+    const { ciphertext, version } = await reEncryptItem(context, client, flags, item, input);
+    return forms.encode(ciphertext, form, version);
   }
-  assertAccepted(header, flags);
   if (flags.newDataKey === true) {
     const replacement = new NewDataKey(run, item, input);
     const ciphertext = await toBuffer(replacement.fromEnvelope(header, frames));
-    const { version } = await replacement.discardOld();
-    return { ciphertext, version };
+    const text = forms.encode(ciphertext, form, replacement.made.version);
+    await replacement.discardOld();
+    return text;
   }
-  await run.checkRewrap(header);
   let version = 0;
   const start = await rewrappedHeader(header, input.associatedData, async (_wrapped, associatedData) => {
-    const result = await reEncryptItem(context, client, flags, item, { ...input, associatedData });
+    const result = await reEncryptItem(context, client, flags, item, {
+      ...input,
+      associatedData,
+      dataKey: true,
+    });
     version = result.version;
     return result.ciphertext;
   });
-  return { ciphertext: Buffer.concat([start, stored.subarray(header.bytes.length)]), version };
+  return forms.encode(Buffer.concat([start, stored.subarray(header.bytes.length)]), form, version);
 }
 
-function asInvalidRecord(error: unknown): never {
-  throw error instanceof EnvelopeError ? invalidRecord(error.message) : error;
+function asInvalidRecord(error: unknown): unknown {
+  return error instanceof EnvelopeError ? invalidRecord(error.message) : error;
 }
 
 /** Returns undefined for NULL. */

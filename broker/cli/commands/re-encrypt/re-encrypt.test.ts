@@ -4,6 +4,7 @@ import { execFileSync } from 'node:child_process';
 import { randomBytes } from 'node:crypto';
 import {
   chmodSync,
+  existsSync,
   linkSync,
   mkdirSync,
   readdirSync,
@@ -329,6 +330,11 @@ describe('re-encrypt', () => {
 describe('re-encrypt --new-data-key', () => {
   const LARGE = Buffer.alloc(200_000, 'a secret');
   const replace = (line: string) => shell.run(`re-encrypt ${line} --new-data-key --as payments`.split(' '));
+  /** A damaged file leaves the run incomplete. */
+  const interrupted = (line: string) => {
+    writeFileSync(shell.path('damaged'), 'lastmile-envelope-v4\n');
+    return replace(`damaged ${line}`);
+  };
   const read = (name: string) => readFileSync(shell.path(name));
   const temporaries = () => readdirSync(shell.cwd).filter((one) => one.startsWith('.lastmile-'));
   let discarded: Buffer[];
@@ -376,10 +382,10 @@ describe('re-encrypt --new-data-key', () => {
 
   it('converts to version 4 even if the progress file lists the version 2 of an earlier run', async () => {
     await encrypt('app/box', 'twice', LARGE);
-    await replace('twice --progress-file runs');
+    await interrupted('twice --progress-file runs');
     const line = 'twice --progress-file runs --envelope-version 4';
-    expect((await replace(line)).out).toMatch(/^1 re-encrypted/);
-    expect((await replace(line)).out).toMatch(/^0 re-encrypted, 1 already/);
+    expect((await interrupted(line)).out).toMatch(/^1 re-encrypted/);
+    expect((await interrupted(line)).out).toMatch(/^0 re-encrypted, 1 already/);
     expect(await shell.run('re-encrypt twice --envelope-version 4 --as payments'.split(' '))).toMatchObject({
       code: 2,
     });
@@ -396,7 +402,7 @@ describe('re-encrypt --new-data-key', () => {
     expect(discarded).toEqual([]);
   });
 
-  it('without it, a rewrap from RSA to AES warns, or fails with --refuse-aes-envelope-v3', async () => {
+  it('without it, a rewrap from RSA to AES fails, and keeps the file', async () => {
     const none = Buffer.alloc(0);
     const wrapped = joinCiphertext(ciphertextHeader('RSA-OAEP-256', 'app/box', 1), none, Buffer.alloc(48));
     const before = Buffer.concat(
@@ -404,11 +410,11 @@ describe('re-encrypt --new-data-key', () => {
     );
     writeFileSync(shell.path('rsa'), before);
     active = 2;
-    const line = ['re-encrypt', 'rsa', '--as', 'payments'];
-    const err = expect.stringContaining('version 3 under an AES key: repeat the command with --new-data-key');
-    expect(await shell.run([...line, '--refuse-aes-envelope-v3'])).toMatchObject({ code: 1, err });
+    expect(await shell.run(['re-encrypt', 'rsa', '--as', 'payments'])).toMatchObject({
+      code: 1,
+      err: expect.stringContaining('`lastmile re-encrypt rsa --as payments --new-data-key`'),
+    });
     expect(read('rsa')).toEqual(before);
-    expect(await shell.run(line)).toMatchObject({ code: 0, err });
   });
 
   it("keeps another process's change", async () => {
@@ -424,33 +430,41 @@ describe('re-encrypt --new-data-key', () => {
   it('resumes from the progress file, but does not take a rewrapped file for a finished one', async () => {
     for (const name of ['done', 'moved', 'left']) await encrypt('app/box', name, LARGE);
     active = 2;
-    await replace('done --progress-file progress');
+    await interrupted('done --progress-file progress');
     await shell.run(['re-encrypt', 'moved', '--as', 'payments']);
     const done = read('done');
     const line = 'done moved left --progress-file progress';
-    expect((await replace(line)).out).toMatch(/^2 re-encrypted, 1 already/);
+    expect((await interrupted(line)).out).toMatch(/^2 re-encrypted, 1 already/);
     expect(read('done').equals(done)).toBe(true);
     active = 3;
     expect((await replace(line)).out).toMatch(/^3 re-encrypted/);
     expect(await replace('left --progress-file done')).toMatchObject({ code: 2 });
   });
 
-  it.each([
-    ['compromised-decrypts', 1],
-    ['deactivated', 0],
-  ])(
-    'without it, a rewrap away from a %s version prints %d warnings and succeeds',
-    async (state, warnings) => {
-      for (const name of ['w1', 'w2']) await encrypt('app/box', name, LARGE);
-      active = 2;
-      shell.answers('WatchKeys', {
-        cursor: 'c',
-        keys: [{ key: 'app/box', versions: [{ version: 1, state }] }],
-      });
-      const { code, err } = await shell.run(['re-encrypt', 'w1', 'w2', '--as', 'payments']);
-      expect([code, err.split('--new-data-key').length - 1]).toEqual([0, warnings]);
-    },
-  );
+  it('skips nothing for the progress file of a complete run', async () => {
+    await encrypt('app/box', 'again', LARGE);
+    for (const _incident of [1, 2]) {
+      expect((await replace('again --progress-file finished')).out).toMatch(/^1 re-encrypted/);
+      expect(existsSync(shell.path('finished'))).toBe(false);
+    }
+  });
+
+  it('without it, a refused data key keeps its file, and the command to run is printed once', async () => {
+    for (const name of ['-w1', 'w 2']) await encrypt('app/box', `./${name}`, LARGE);
+    await encrypt('app/box', 'direct', Buffer.from('note'));
+    const before = read('w 2');
+    active = 2;
+    const move = shell.broker.answers.get('ReEncrypt')!;
+    shell.broker.answers.set('ReEncrypt', (request, call) => {
+      if (request.dataKey) throw refusal('KEY_UNUSABLE', 'no', 'exposed', { cause: 'data-key-exposed' });
+      return move(request, call);
+    });
+    const { code, err } = await shell.run(['re-encrypt', '--as', 'payments', '--', '-w1', 'w 2', 'direct']);
+    expect([code, versionIn('direct'), read('w 2').equals(before), temporaries()]).toEqual([1, 2, true, []]);
+    expect(err.match(/`lastmile .*`/g)).toEqual([
+      "`lastmile re-encrypt --as payments --new-data-key -- -w1 'w 2' direct`",
+    ]);
+  });
 
   it.each([
     [32, 1],

@@ -9,7 +9,12 @@ import { EnvelopeError } from '../../../client/envelope/frames.ts';
 import { commandName } from '../../../common/command-hint.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import { isFileMissing } from '../../../common/fs/replace-file.ts';
-import { checkRawOptions, encryptionContextOptions, RAW_OPTIONS } from '../../input/encryption-options.ts';
+import {
+  aesV3Options,
+  checkRawOptions,
+  encryptionContextOptions,
+  RAW_OPTIONS,
+} from '../../input/encryption-options.ts';
 import { canCopyAttributes } from '../../input/file-attributes.ts';
 import { TEMPORARY_FILE_NAME } from '../../input/files.ts';
 import { KEY_USE_OPTIONS } from '../../input/request-options.ts';
@@ -44,6 +49,10 @@ interface Totals {
   readonly links: number;
 }
 
+interface Result extends Totals {
+  readonly advice: readonly string[];
+}
+
 const CONCURRENCY = 16;
 const PROGRESS_EVERY = 1000;
 const SKIPPED = {
@@ -59,20 +68,19 @@ const OPTIONS = {
   '--new-data-key':
     'give each envelope a new data key, even if its key version is active; also needs decrypt and generate-data-key',
   '--envelope-version <n>': {
-    help: 'with --new-data-key and an AES key, write this version; default: version 4 stays, and the rest becomes version 2',
+    help: 'with --new-data-key and an AES key, write this version; default: 4, but versions 1 and 2 become 2',
     choices: ['4'],
   },
-  '--refuse-aes-envelope-v3':
-    'neither read nor write an envelope of version 3 under an AES key, which may be forged',
+  ...aesV3Options('with --new-data-key, convert'),
   '--progress-file <file>':
-    'with --new-data-key, record the finished files here, and skip those of an earlier run',
+    'with --new-data-key, record the finished files here, so that an incomplete run resumes; a complete run deletes it',
   '--records': 'read JSON lines with `id` and `ciphertext` from standard input, and print the new ones',
   '--input-encoding <name>': {
     help: 'with --records, the encoding of values without a prefix; default: base64',
     choices: INPUT_ENCODINGS,
   },
   '--output-encoding <name>': {
-    help: 'with --records; default: hex, bytea and vault stay, and the rest becomes base64',
+    help: 'with --records; default: the encoding of each record',
     choices: OUTPUT_ENCODINGS,
   },
   ...RAW_OPTIONS,
@@ -101,16 +109,18 @@ export function addReEncrypt(program: Command, context: CliContext): void {
         throw new CliError(EXIT.usage, '--add-context needs --encryption-context');
       return await openProgress(context, flags);
     },
-    async run(client, { args, flags, prepared: progress }): Promise<Totals> {
+    async run(client, { args, flags, command, prepared: progress }): Promise<Result> {
       // All requests derive from one id, so that every failure advises the same --request-id.
       const run = new ReEncryptRun(context, client, { ...flags, requestId: flags.requestId ?? randomUUID() });
-      if (flags.records) return { failed: await reEncryptRecords(run, CONCURRENCY), links: 0 };
-      return await reEncryptFiles(run, args.path, progress);
+      const totals = flags.records
+        ? { failed: await reEncryptRecords(run, CONCURRENCY), links: 0 }
+        : await reEncryptFiles(run, args.path, progress);
+      return { ...totals, advice: run.missingOptions.advice(command, flags) };
     },
     text: ({ counts }) => (counts === undefined ? '' : countsText(counts)),
     json: ({ counts }) => counts,
-    verdict({ failed, links }) {
-      if (failed > 0) throw new CliError(EXIT.failed, `${failed} could not be re-encrypted`);
+    verdict({ failed, links, advice }) {
+      if (failed > 0) throw new CliError(EXIT.failed, `${failed} could not be re-encrypted`, { advice });
       if (links === 0) return;
       throw new CliError(EXIT.incomplete, `symbolic links that were not followed: ${links}`, {
         advice: 'files behind them may still use an old key version: add each link as an argument',
@@ -139,10 +149,11 @@ async function reEncryptFiles(
         await write(context.stderr, `${printable(found.path)}: skipped: ${SKIPPED[found.skip]}\n`);
         continue;
       }
-      await count(context, counts, found.path, () => reEncrypt({ run, active, progress }, found));
+      await count(run, counts, found.path, () => reEncrypt({ run, active, progress }, found));
     }
   };
   await Promise.all(Array.from({ length: CONCURRENCY }, worker));
+  if (counts.failed === 0 && links === 0) await progress?.remove();
   if (counts.reEncrypted > 0 && !(await canCopyAttributes())) {
     await write(
       context.stderr,
@@ -158,15 +169,16 @@ function countsText({ reEncrypted, upToDate, others, skipped }: Counts): string 
 
 /** Processes one file and counts the outcome. A failure is reported, and does not stop the other files. */
 async function count(
-  { stderr, onProgress }: CliContext,
+  { context: { stderr, onProgress }, missingOptions }: ReEncryptRun,
   counts: Counts,
   file: string,
   run: () => Promise<Outcome>,
 ): Promise<void> {
   try {
     counts[await run()]++;
-  } catch (error) {
-    if (isFileMissing(error)) return;
+  } catch (cause) {
+    if (isFileMissing(cause)) return;
+    const error = missingOptions.note(cause);
     const isOfFile = error instanceof EnvelopeError || (error as NodeJS.ErrnoException).syscall !== undefined;
     const report = failureReportOf(
       isOfFile ? new CliError(EXIT.failed, String(error), { cause: error }) : error,
@@ -251,6 +263,12 @@ function checkModes(flags: Flags, paths: readonly string[]): void {
     throw new CliError(
       EXIT.usage,
       '--envelope-version needs --new-data-key, because a rewrap keeps the version',
+    );
+  }
+  if (flags.allowAesEnvelopeV3 === true && flags.newDataKey !== true) {
+    throw new CliError(
+      EXIT.usage,
+      '--allow-aes-envelope-v3 needs --new-data-key, because a rewrap keeps the version',
     );
   }
   if (flags.progressFile !== undefined && (flags.newDataKey !== true || flags.records === true)) {

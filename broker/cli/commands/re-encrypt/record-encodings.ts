@@ -3,21 +3,57 @@
 import { fromBase64, fromHex } from '../../../common/text/encoded-bytes.ts';
 
 export const INPUT_ENCODINGS = ['base64', 'hex'] as const;
-export const OUTPUT_ENCODINGS = ['base64', 'base64url', 'hex', 'bytea', 'vault'] as const;
+export const OUTPUT_ENCODINGS = [
+  'base64',
+  'base64-unpadded',
+  'base64url',
+  'base64url-padded',
+  'hex',
+  'bytea',
+  'vault',
+] as const;
 export type InputEncoding = (typeof INPUT_ENCODINGS)[number];
 export type OutputEncoding = (typeof OUTPUT_ENCODINGS)[number];
 
+/** A property is undefined if the text fits both of its values. */
+export interface Base64Form {
+  readonly kind: 'base64';
+  readonly alphabet: 'base64' | 'base64url' | undefined;
+  readonly isPadded: boolean | undefined;
+}
+
+interface HexForm {
+  readonly kind: 'hex';
+  readonly prefix: string;
+  readonly suffix: string;
+  readonly isUpperCase: boolean;
+}
+
+export type Form = Base64Form | HexForm | { readonly kind: 'vault' };
+
 export interface Column {
   readonly bytes: Buffer;
-  readonly encoding: OutputEncoding;
+  readonly form: Form;
 }
+
+const HEX: HexForm = { kind: 'hex', prefix: '', suffix: '', isUpperCase: false };
+
+export const FORMS: Readonly<Record<OutputEncoding, Form>> = {
+  base64: { kind: 'base64', alphabet: 'base64', isPadded: true },
+  'base64-unpadded': { kind: 'base64', alphabet: 'base64', isPadded: false },
+  base64url: { kind: 'base64', alphabet: 'base64url', isPadded: false },
+  'base64url-padded': { kind: 'base64', alphabet: 'base64url', isPadded: true },
+  hex: HEX,
+  bytea: { ...HEX, prefix: '\\x' },
+  vault: { kind: 'vault' },
+};
 
 /** No valid base64 starts with one of these. */
 const PREFIXES = [
-  { prefix: /^\\x/, decode: fromHex, encoding: 'bytea' },
-  { prefix: /^vault:v[1-9]\d*:/, decode: fromBase64, encoding: 'vault' },
-  // MySQL's JSON functions write a binary column like this.
-  { prefix: /^base64:type\d+:/, decode: fromBase64, encoding: 'base64' },
+  { prefix: /^\\x/, decode: fromHex, form: FORMS.bytea },
+  { prefix: /^vault:v[1-9]\d*:/, decode: fromBase64, form: FORMS.vault },
+  // MySQL's JSON functions write a binary column like this, and FROM_BASE64 reads the result.
+  { prefix: /^base64:type\d+:/, decode: fromBase64, form: FORMS.base64 },
 ] as const;
 
 /**
@@ -28,29 +64,46 @@ export function decodeColumn(wrapped: string, unprefixed: InputEncoding): Column
   const text = wrapped.replace(/[\r\n]/g, '');
   // `fromBase64` would skip it, but it shows that the column holds something else.
   if (/\s/.test(text)) return undefined;
-  const form = PREFIXES.find(({ prefix }) => prefix.test(text));
-  if (form !== undefined) return column(form.decode(text.replace(form.prefix, '')), form.encoding);
-  if (unprefixed === 'hex') return column(fromHexLiteral(text), 'hex');
-  const isUrlSafe = /[-_]/.test(text) || text.length % 4 !== 0;
-  return column(fromBase64(text), isUrlSafe ? 'base64url' : 'base64');
+  const known = PREFIXES.find(({ prefix }) => prefix.test(text));
+  if (known !== undefined) return column(known.decode(text.replace(known.prefix, '')), known.form);
+  if (unprefixed === 'hex') return hexColumn(text);
+  return column(fromBase64(text), { kind: 'base64', alphabet: alphabetOf(text), isPadded: paddingOf(text) });
 }
 
-export function encodeColumn(bytes: Uint8Array, encoding: OutputEncoding, keyVersion: number): string {
-  const buffer = Buffer.from(bytes);
-  if (encoding === 'bytea') return `\\x${buffer.toString('hex')}`;
-  if (encoding === 'vault') return `vault:v${keyVersion}:${buffer.toString('base64')}`;
-  return buffer.toString(encoding);
+/** Returns undefined if the text depends on a property that the form leaves open. */
+export function encodeColumn(bytes: Uint8Array, form: Form, keyVersion: number): string | undefined {
+  if (form.kind === 'vault') return `vault:v${keyVersion}:${bytes.toBase64()}`;
+  if (form.kind === 'hex') {
+    const digits = bytes.toHex();
+    return `${form.prefix}${form.isUpperCase ? digits.toUpperCase() : digits}${form.suffix}`;
+  }
+  const { alphabet, isPadded } = form;
+  if (alphabet === undefined) return undefined;
+  if (isPadded === undefined && bytes.length % 3 !== 0) return undefined;
+  return bytes.toBase64({ alphabet, omitPadding: isPadded === false });
 }
 
 export function looksLikeHex(text: string): boolean {
-  return text !== '' && decodeColumn(text, 'hex')?.encoding === 'hex';
+  return text !== '' && hexColumn(text) !== undefined;
 }
 
-function column(bytes: Buffer | undefined, encoding: OutputEncoding): Column | undefined {
-  return bytes && { bytes, encoding };
+function alphabetOf(text: string): Base64Form['alphabet'] {
+  if (/[-_]/.test(text)) return 'base64url';
+  return /[+/]/.test(text) ? 'base64' : undefined;
+}
+
+function paddingOf(text: string): boolean | undefined {
+  if (text.endsWith('=')) return true;
+  return text.length % 4 === 0 ? undefined : false;
+}
+
+function column(bytes: Buffer | undefined, form: Form): Column | undefined {
+  return bytes && { bytes, form };
 }
 
 /** Accepts `C0DE`, and SQL's `0xC0DE` and `X'C0DE'`. */
-function fromHexLiteral(text: string): Buffer | undefined {
-  return fromHex(/^x'(.*)'$/i.exec(text)?.[1] ?? text.replace(/^0x/i, ''));
+function hexColumn(text: string): Column | undefined {
+  const literal = /^(x')(.*)(')$/i.exec(text) ?? /^(0x)(.*)$/i.exec(text);
+  const [, prefix = '', digits = text, suffix = ''] = literal ?? [];
+  return column(fromHex(digits), { kind: 'hex', prefix, suffix, isUpperCase: /[A-F]/.test(digits) });
 }
