@@ -1,4 +1,4 @@
-/** Migrates a PostgreSQL table with the commands of docs/guides/migrate-ciphertexts.md. */
+/** Migrates PostgreSQL tables with the commands of migrate-ciphertexts.md and encrypt-fields.md in docs/guides. */
 
 import { execFileSync } from 'node:child_process';
 import { createCipheriv } from 'node:crypto';
@@ -104,4 +104,34 @@ it("migrates a record in Vault's format, also if a join repeats its row", async 
   const migrated = out.match(/(?<="vault:v2:)[^"]+/g);
   expect(migrated).toHaveLength(40);
   expect(await read(Buffer.from(migrated[39], 'base64'))).toBe('card');
+});
+
+it('re-encrypts a table of sealed values, and loses no concurrent update', async () => {
+  const guide = readFileSync(new URL('../../docs/guides/encrypt-fields.md', import.meta.url), 'utf8');
+  const [, exportRows, line, writeBack] = /^(psql [^`]*?)^lastmile (.*?) <.*\n([^`]*)/m.exec(guide);
+  await using postgres = await Postgres.start();
+  const database = postgres.primary;
+  const env = { ...database.environment, PATH: postgresPrograms() };
+  const shell = (script) => execFileSync('/bin/sh', ['-ec', script], { cwd: at('.'), env }).toString();
+  const field = (id) => ({
+    key: 'payments/data',
+    associatedData: `cards/${id}`,
+    encryptionContext: { customer: 'acme' },
+  });
+  const sealed = async (id, plaintext) =>
+    Buffer.from((await client.seal({ ...field(id), plaintext })).ciphertext);
+  await database.query('CREATE TABLE cards (id bigint PRIMARY KEY, customer text, card bytea)');
+  const old = [await sealed(0, 'kept'), await sealed(1, 'outdated'), null];
+  for (const row of old.entries()) await database.query("INSERT INTO cards VALUES ($1, 'acme', $2)", row);
+
+  shell(exportRows);
+  writeFileSync(at('new.jsonl'), await run(`${line} --new-data-key`, readFileSync(at('old.jsonl'), 'utf8')));
+  await database.query('UPDATE cards SET card = $1 WHERE id = 1', [await sealed(1, 'changed')]);
+  expect(shell(writeBack)).toContain('UPDATE 1');
+
+  const rows = await database.query('SELECT id, card FROM cards ORDER BY id');
+  const open = async ({ id, card }) =>
+    card && (await client.open({ ...field(id), ciphertext: card })).plaintext.toString('utf8');
+  expect(await Promise.all(rows.map(open))).toEqual(['kept', 'changed', null]);
+  expect(rows[0].card).not.toEqual(old[0]);
 });
