@@ -339,7 +339,7 @@ export class KeyCatalog {
     const stored = to === 'suspended' && staysDeactivated(current) ? SUSPENDED_DEACTIVATED : to;
     if (stored === SUSPENDED_DEACTIVATED)
       requireCapability(this.#cluster, 'suspension of deactivated versions');
-    const restriction = [name, version, stored, new Date().toISOString()] as const;
+    const restriction = [name, version, stored, this.#timeOfRestriction(current, to)] as const;
     const applied = withRestrictions(this.find(name, version) ?? current, [restriction]);
     await this.#writes.restrict({
       about: `key ${id} ${to}`,
@@ -359,6 +359,14 @@ export class KeyCatalog {
       },
     });
     return this.#cluster === undefined ? applied : this.find(name, version)!;
+  }
+
+  /** Even under a wrong clock, a theft is never dated before a version that exists: see `exposed-versions.ts`. */
+  #timeOfRestriction({ name, purpose }: KeyVersion, to: KeyState): string {
+    const now = new Date().toISOString();
+    if (purpose !== 'encrypt' || !isCompromised(to)) return now;
+    const times = this.versions(name).map(({ createdAt }) => createdAt);
+    return [...times, now].sort().at(-1) ?? now;
   }
 
   /** Durably records a copy of `original`, unless the store refuses; see `KeyRows.addReplica`. */

@@ -456,6 +456,17 @@ describe('re-encryption', () => {
       expect(await failureOf(send(wrapped, LABEL))).toMatchObject(EXPOSED);
     });
 
+    it('is refused if a clock that is behind dates the report', async () => {
+      await fixture.create('app/box', 'A256GCM');
+      await rotate();
+      const wrapped = await wrap();
+      vi.useFakeTimers({ toFake: ['Date'], now: Date.now() - 86_400_000 });
+      await fixture.catalog
+        .restrict(fixture.catalog.find('app/box', 1)!, 'compromised')
+        .finally(() => vi.useRealTimers());
+      expect(await failureOf(send(wrapped, LABEL))).toMatchObject(EXPOSED);
+    });
+
     it('is refused if the key pair is compromised under another name', async () => {
       const { objects } = await fixture.create('app/box', 'RSA-OAEP-256');
       const wrapped = await wrap(NONE);
