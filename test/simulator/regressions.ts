@@ -152,6 +152,10 @@ export const REGRESSIONS: Readonly<Record<string, string>> = {
 
 /** These reach RPCs and actions that the fixed seeds may miss. */
 export const RARE_PATHS: Readonly<Record<string, string>> = {
+  'no rewrap keeps a stolen data key, also with a restored state':
+    '1 report-theft:0:2 backup report-theft report-theft:0:1 restore-state repair rewrap recover-from-theft read',
+  'no member rewraps a stolen data key':
+    '2 report-theft report-theft:1:1 restart rewrap-anywhere recover-from-theft:1 repair',
   'neither an overlapping rule, a dry run nor an alternative lifts the terms of another rule':
     '1 offer-overlap offer-overlap:0:1 try-dry-run try-dry-run:0:1 declare-alternative:0:1 spend-again repair',
   'a cluster refuses an overlapping rule, and its dry run lifts no limit':

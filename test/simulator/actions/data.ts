@@ -82,6 +82,10 @@ export async function readEachVersion(
   return results.includes(true);
 }
 
+export function isDataKey({ madeBy }: Item): boolean {
+  return madeBy.operation === 'generate-data-key' || madeBy.fields.dataKey === true;
+}
+
 export async function rewrap(world: World, host: Host, input: Item): Promise<boolean> {
   const { key, content } = input;
   const madeBy = await world.request(host, {
@@ -89,7 +93,7 @@ export async function rewrap(world: World, host: Host, input: Item): Promise<boo
     operation: 're-encrypt',
     key,
     input,
-    fields: { ciphertext: input.bytes },
+    fields: { ciphertext: input.bytes, ...(isDataKey(input) && { dataKey: true }) },
   });
   const { response, refusal } = madeBy;
   if (response !== undefined)

@@ -10,7 +10,8 @@ import { ROTATED_KEYS } from './keys.ts';
 const VERBS = {
   suspended: ['suspend'],
   deactivated: ['deactivate'],
-  compromised: ['compromise', 'deactivate'],
+  'compromised-decrypts': ['steal', 'deactivate'],
+  compromised: ['compromise', 'steal', 'deactivate'],
 };
 
 /** A restriction that stayed in doubt would explain any refusal, and forbid nothing. */
@@ -26,7 +27,7 @@ export async function settleDoubts(world: World, host: Host): Promise<void> {
     for (const { name, version, state, minDecryptVersion } of await world.versions(host, key)) {
       if (state.startsWith('destroy')) continue;
       const shown = [...(VERBS[state] ?? []), ...(version < minDecryptVersion ? ['below-minimum'] : [])];
-      for (const verb of ['suspend', 'deactivate', 'compromise', 'destroy', 'below-minimum']) {
+      for (const verb of ['suspend', 'deactivate', 'steal', 'compromise', 'destroy', 'below-minimum']) {
         settle(`${verb} ${name}`, shown.includes(verb));
       }
     }

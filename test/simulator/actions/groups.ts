@@ -25,6 +25,7 @@ import { MIGRATIONS } from './retirement.ts';
 import { REUSE } from './reuse.ts';
 import { RULES } from './rules.ts';
 import { APPROVALS, BUDGETS } from './spending.ts';
+import { THEFT } from './theft.ts';
 import { REPLACEMENTS, TOKENS } from './tokens.ts';
 import { TRAFFIC } from './traffic.ts';
 import { TRAILS } from './trail.ts';
@@ -51,6 +52,7 @@ export const GROUPS: readonly (readonly [share: number, groups: Record<string, A
       RULES: { ...RULES, ...WINDOW_DEADLINES },
       REPLACEMENTS,
       RENEWAL,
+      THEFT,
       TENANT: { ...TENANT, ...DEPARTURES },
       REUSE: { ...REUSE, ...PLACES },
     },

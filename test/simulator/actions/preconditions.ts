@@ -88,6 +88,8 @@ export const PRECONDITIONS: Readonly<Record<string, Precondition>> = {
   activate: hasVersion(ROTATED_KEYS, 'pre-activation'),
   resume: hasVersion(ROTATED_KEYS, 'suspended', 'destroy-scheduled'),
   'set-minimum': hasVersion([KEYS.data], 'deactivated'),
+  'report-theft': canWrite,
+  'recover-from-theft': all(canWrite, hasRestriction('steal')),
   dismiss: isHealthy,
   'steer-rotation': (_world, host) => ROTATED_KEYS.some((key) => host.versions(key).length > 1),
   'steer-plan': ({ deployment }) => deployment.network.succeeded.has('Admin.StartRotationPlan'),

@@ -23,11 +23,13 @@ const EFFECTS: [RegExp, (change: Change, ...words: string[]) => void][] = [
   [/^tokens (?:undrain|readmit) (\S+)/, ({ lift }, token) => lift(`drain ${token}`)],
   [/^certificates revoke --serial (\S+)/, ({ impose }, serial) => impose(`revoke ${serial}`)],
   [
-    /^keys (suspend|deactivate|compromise|destroy) (\S+)/,
+    /^(?!.* --still-decrypt)keys (suspend|deactivate|compromise|destroy) (\S+)/,
     ({ impose }, verb, version) => impose(`${verb} ${version}`),
   ],
   [/^keys (?:resume|deactivate|compromise|destroy) (\S+)/, ({ lift }, version) => lift(`suspend ${version}`)],
   [/^keys (?:resume|compromise) (\S+)/, ({ lift }, version) => lift(`destroy ${version}`)],
+  [/^keys compromise (\S+) --still-decrypt/, reportTheft],
+  [/^keys unknown.* --adopt/, doubtStillDecrypt],
   [/^keys compromise (\S+)/, ({ model }, version) => model.holdings.giveUp(version)],
   [
     /^keys destroy (\S+).* --(?:abandon|without|despite-gaps)/,
@@ -92,6 +94,17 @@ export function changeBy(model: Model, person: string, isConfirmed: boolean, sto
     impose: (name) => model.restrictions.set(name, 'confirmed', { isCertain: isConfirmed, order, storedAt }),
     lift: (name) => model.restrictions.set(name, 'lifted', { isCertain: isLiftCertain, order }),
   };
+}
+
+function reportTheft({ impose }: Change, version: string): void {
+  impose(`steal ${version}`);
+  impose(`deactivate ${version}`);
+}
+
+/** A stolen version that the state had lost is adopted as compromised, without `--still-decrypt`. */
+function doubtStillDecrypt({ model: { restrictions, order } }: Change): void {
+  for (const version of restrictions.subjects('steal'))
+    restrictions.set(`compromise ${version}`, 'confirmed', { isCertain: false, order });
 }
 
 function removePerson({ answer, impose }: Change): void {

@@ -12,6 +12,7 @@ import { Retries } from './retries.ts';
 import { Situation } from './situation.ts';
 import { Spends } from './spends.ts';
 import { freshnessOf, MINUTE, SECOND } from './terms.ts';
+import { checkRewrap, isRefusedForTheft } from './thefts.ts';
 import { Verdicts, type Violation } from './verdicts.ts';
 
 export class Model {
@@ -112,6 +113,7 @@ export class Model {
       this.verdicts.violation('restriction-lost', `${host} served ${workload} from a stale replica`);
     }
     this.clocks.checkSuccess(use);
+    checkRewrap(this, use);
     checkEntry(this, use);
   }
 
@@ -119,7 +121,7 @@ export class Model {
     const { operation, key, refusal } = use;
     if (deservedBy(use).includes(refusal.reason)) return;
     if (this.restrictions.mayRefuse(use) || this.clocks.explains(use) || this.spends.explains(use)) return;
-    if (this.retries.explains(use)) return;
+    if (this.retries.explains(use) || isRefusedForTheft(this, use)) return;
     if (use.lacksActiveVersion && operation !== 'decrypt' && this.restrictions.mayHaveDisabled(key)) return;
     this.requireAccident(use, `${operation} with ${key}`);
   }
