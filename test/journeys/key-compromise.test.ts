@@ -32,12 +32,12 @@ const CONTENTS = {
 const ENVELOPES = ['rewrapped', 'large'] as const;
 const OPERATIONS = ['sign', 'verify', 'encrypt', 'decrypt', 're-encrypt', 'generate-data-key'];
 const OWNERS = [
-  { owner: 'aes', creation: '--algorithm A256GCM --token s', envelopeVersion: 2, zero: '0 in total' },
+  { owner: 'aes', creation: '--algorithm A256GCM --token s', envelopeVersion: 2, zero: '0 in total…' },
   {
     owner: 'rsa',
     creation: '--algorithm RSA-OAEP-256 --token a',
     envelopeVersion: 3,
-    zero: 'The total is unknown: 0 were counted.',
+    zero: 'The total is unknown: 0 were counted.\n[exit code 5]',
   },
 ] as const;
 
@@ -76,8 +76,7 @@ describe.each(OWNERS)('a stolen $owner key', ({ owner, creation, envelopeVersion
       fill: {
         payments: owner,
         'archive/': path(''),
-        'INC-12.progress': `${owner}.progress`,
-        '0 in total': zero,
+        '0 in total…': zero,
       },
     });
   const forge = (plaintext: Uint8Array, wrapped: Uint8Array) =>
@@ -133,20 +132,14 @@ describe.each(OWNERS)('a stolen $owner key', ({ owner, creation, envelopeVersion
     return [...all, await forge(dataKey, wrapped)];
   }
 
-  it('still reads and forges a file after a mere rewrap, and both commands say so', async () => {
+  it('refuses a mere rewrap, which would keep the data key', async () => {
     const guide = runbook();
     for (const step of ['1.', '2.', '3.', '4.']) await guide.follow(step);
     expect(await site.as(owner).attempt(`re-encrypt ${path('rewrapped')}`)).toMatchObject({
-      code: 0,
-      err: expect.stringMatching(/^warning: .*@1 is compromised.* data key.*--new-data-key/),
+      code: 1,
+      err: expect.stringMatching(/KEY_UNUSABLE.*compromised.*--new-data-key/s),
     });
-    const rewrapped = site.read(path('rewrapped'));
-    const dataKey = oldDataKeys.get('rewrapped');
-    expect((await openWith(dataKey, rewrapped)).equals(CONTENTS.rewrapped)).toBe(true);
-    expect((await decrypt(await forge(dataKey, await wrappedKeyOf(rewrapped)))).out).toBe(String(FORGED));
-    expect(await site.as('operator').run(`keys outstanding ${key}@1`)).toMatch(
-      /^2 in total;.*STILL EXPOSED.* up to 1;/ms,
-    );
+    expect(site.read(path('rewrapped')).equals(oldFiles.get('rewrapped'))).toBe(true);
   });
 
   it('opens and forges nothing after the runbook, while the owner reads everything', async () => {

@@ -32,6 +32,7 @@ const wrappedKeys: Uint8Array[] = [];
 
 const contentOf = (id: string) => `pay 100 for ${id}`;
 const boundTo = (id: string) => (id === 'file' ? '' : id);
+const bytea = (value: Buffer | string) => `\\x${Buffer.from(value).toString('hex')}`;
 const stored = () => new Map([...rows, ['file', site.read(FILE)]]);
 const wrappedKeyOf = async (envelope: Buffer) => (await readHeader(ByteSource.of(envelope))).wrapped;
 
@@ -123,8 +124,8 @@ async function follow(command: string): Promise<string> {
     return await site.as('shop').run(command.replace('DIRECTORY', 'archive'));
   const records = [...rows].map(([id, row]) => ({
     id,
-    associatedData: id,
-    ciphertext: `\\x${row.toString('hex')}`,
+    associatedData: bytea(id),
+    ciphertext: bytea(row),
   }));
   site.write('rows.jsonl', records.map((record) => `${JSON.stringify(record)}\n`).join(''));
   const output = await site.as('shop').run(`${command} < rows.jsonl`);
@@ -151,6 +152,8 @@ it('lets the thief of version 1 read and forge rows, also those that were rewrap
   await site.as('operator').run(`keys rotate ${key} --reason yearly`);
   await rewrap('rewrapped');
   rows.set('new', await seal('new'));
+  // A deleted row stays in the count of outstanding ciphertexts.
+  await seal('deleted');
   await copyHeaders();
 
   expect(await readByThief()).toEqual(STOLEN_IDS.toSorted());
@@ -163,7 +166,8 @@ it('leaves the thief nothing to read or forge after the printed commands, and op
   const steps = commandsIn(await follow(withdrawal));
   expect(steps.length).toBeGreaterThan(0);
   for (const step of steps) {
-    await follow(step);
+    const output = await follow(step);
+    expect(output).not.toMatch(/lastmile .*--lower/);
     // The service's background job goes on rewrapping, and the thief keeps each header that it writes.
     for (const id of rows.keys()) {
       await rewrap(id).catch((error) => expect(error.metadata).toMatchObject({ cause: 'data-key-exposed' }));

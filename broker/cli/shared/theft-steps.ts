@@ -77,16 +77,17 @@ function conversionSteps(recovery: Recovery, reason: string): Text[] {
           lastmileLine`keys resume ${key}@${version} --still-decrypt --reason ${reason}`,
         ),
       ),
-    `${CACHES}, so that it seals under the new version.`,
+    `${CACHES}, so that it seals under the new version. For an RSA key, give senders the new public key.`,
     "End the thief's access to your storage, and restore whatever changed unexpectedly.",
     commandStep(
-      'As the workload that owns the data, replace the data key of every file',
+      'As the workload that owns the data, replace the data key of every file, also in backups',
       lastmileLine`re-encrypt DIRECTORY --key ${key} --new-data-key`,
     ),
     commandStep(
       'Do the same for every row, from standard input, and store the rows that this prints',
       lastmileLine`re-encrypt --records --key ${key} --new-data-key`,
     ),
+    'Have each program that calls GenerateDataKey itself replace its data keys.',
     ...inUse.map(({ version }) =>
       commandStep(
         `Check that version ${version} counts only deleted data and shared data keys`,

@@ -9,6 +9,7 @@ import { commandsOf } from '../../runner/runner.ts';
 import { REASON } from '../../shared/common-options.ts';
 import type { CliContext } from '../../shared/context.ts';
 import { printable, table } from '../../shared/output.ts';
+import { recoveryText } from '../../shared/theft-steps.ts';
 import { mergedWorkloads } from './key-destruction.ts';
 import { distinctVersions, parseKeyVersionArgument } from './key-lifecycle.ts';
 
@@ -45,7 +46,8 @@ export function addMinDecryptVersion(keys: Command, context: CliContext): void {
             for (const omission of mergedWorkloads(rows)) input.context.omit?.(omission);
             return found;
           },
-          textOf: outstandingText,
+          textOf: (found) =>
+            `${outstandingText(found)}\n${recoveryText(found.versions, input.flags.reason)}`.trimEnd(),
           later: () => lastmile`keys outstanding KEY@VERSION --timeout 30`,
         },
       }),
@@ -70,5 +72,8 @@ function outstandingText({ key, versions }: Awaited<ReturnType<typeof outstandin
     workloads.map((one) => [version, one.workload || '(others)', one.ciphertexts, one.lastAt]),
   );
   const id = `${key}@${oldest.version}`;
-  return `${key}: these ciphertexts can no longer be decrypted or re-encrypted\n${table(['VERSION', 'WORKLOAD', 'CIPHERTEXTS', 'LAST ENCRYPTED'], rows)}To restore access: ${lastmile`keys min-decrypt-version ${id} --lower --reason '…'`}${more}`;
+  const wayBack = versions.some(({ recovery }) => recovery)
+    ? 'If you still need them, --lower restores access, but also lets the thief forge values again'
+    : `To restore access: ${lastmile`keys min-decrypt-version ${id} --lower --reason '…'`}`;
+  return `${key}: these ciphertexts can no longer be decrypted or re-encrypted\n${table(['VERSION', 'WORKLOAD', 'CIPHERTEXTS', 'LAST ENCRYPTED'], rows)}${wayBack}${more}`;
 }
