@@ -1,15 +1,13 @@
 /** Decides which version of a key is current, for requests and for every list or page that shows it. */
 
-const FROZEN = ', frozen';
-
 interface Version {
   readonly state: string;
   readonly algorithms: readonly string[];
 }
 
-/** The control API appends `, frozen` to a frozen key's states. A freeze changes no version's state. */
+/** The control API appends `, held` and `, frozen` to a state. Neither a hold nor a freeze changes the state itself. */
 export function stateOf({ state }: Pick<Version, 'state'>): string {
-  return state.endsWith(FROZEN) ? state.slice(0, -FROZEN.length) : state;
+  return state.replace(/,.*/, '');
 }
 
 /**

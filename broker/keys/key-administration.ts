@@ -67,6 +67,7 @@ import type { UnfinishedObjects } from './unfinished-objects.ts';
 interface VersionNumbers {
   lookFor(key: string, kind: ReturnType<typeof kindOf>): Promise<void>;
   freeNumber(key: string, lowest: number, imported?: Pick<ObjectAttributes, 'label' | 'ckaId'>): number;
+  requireUnusedName(key: string, imported?: Pick<ObjectAttributes, 'label' | 'ckaId'>): void;
 }
 
 type AdoptionRequest = NewKeyRequest & Pick<KeyVersion, 'extraUsages'>;
@@ -277,6 +278,7 @@ export class KeyAdministration {
 
   /** Skips the numbers of the unknown versions that `#lookForVersions` found. */
   async #nextNumber(name: string, imported?: ObjectAttributes): Promise<Numbering> {
+    this.#unknown?.requireUnusedName(name, imported);
     const follows = this.#catalog.versions(name).at(-1)?.version ?? 0;
     const lowest = await this.#catalog.nextNumber(name);
     return { follows, number: this.#unknown?.freeNumber(name, lowest, imported) ?? lowest };
@@ -504,6 +506,7 @@ export class KeyAdministration {
       } else {
         attributes = await findExisting(token, request, source, given, options, (found) => {
           recheck?.();
+          this.#unknown?.requireUnusedName(request.name, found);
           this.#checkNarrowing(options, request, { token, attributes: found });
         });
       }

@@ -25,6 +25,7 @@ import { sha256Text } from './algorithms.ts';
 import { fromRow, type KeyRestriction, keysNamedIn, withRestrictions } from './catalog-rows.ts';
 import { CompromisedKeys } from './compromised-keys.ts';
 import { currentVersion } from './current-version.ts';
+import type { Hold } from './key-hold.ts';
 import { isCompromised, isInService, type KeyState, staysDeactivated } from './key-state.ts';
 
 export type Verification = 'always' | 'sampled' | 'never';
@@ -49,6 +50,8 @@ export interface KeyVersion extends StateTime {
   readonly algorithms: readonly Algorithm[];
   readonly spec: KeySpec;
   readonly state: KeyState;
+  /** Not stored with the version: see `KeyCatalog.holdWith`. */
+  readonly hold?: Hold | undefined;
   /** When the version was reported compromised (RFC 3339), or empty. Later state changes keep it. */
   readonly compromisedAt: string;
   readonly createdAt: string;
@@ -87,6 +90,7 @@ export class KeyCatalog {
   readonly #unstored = new Set<KeyRestriction>();
   #writes = new RestrictionWrites();
   #cluster: Cluster | undefined;
+  #holdOf: ((version: KeyVersion) => Hold | undefined) | undefined;
 
   constructor(store: KeyStore, rows: readonly KeyVersionRow[], logKey?: string) {
     this.logKey = logKey;
@@ -135,6 +139,28 @@ export class KeyCatalog {
     this.#listeners.push(follower);
   }
 
+  /** Sets the source of each version's `hold`, which is asked again after every change of the version's key. */
+  holdWith(holdOf: (version: KeyVersion) => Hold | undefined): void {
+    this.#holdOf = holdOf;
+  }
+
+  /** Call it when the source of holds may answer differently. Omit `key` for all keys. */
+  reviewHolds(key?: string): void {
+    if (this.#applyHolds(key)) this.#changed(key);
+  }
+
+  /** Returns true if a hold has begun or ended. */
+  #applyHolds(key: string | undefined): boolean {
+    let isChanged = false;
+    for (const version of key === undefined ? this.all() : this.versions(key)) {
+      const hold = this.#holdOf?.(version);
+      if (hold === version.hold) continue;
+      this.#remember({ ...version, hold });
+      isChanged = true;
+    }
+    return isChanged;
+  }
+
   /** Marks that a version of this key is being created for immediate use. Returns a function that clears the mark. */
   awaitNext(name: string): () => void {
     this.#awaited.add(name);
@@ -177,6 +203,7 @@ export class KeyCatalog {
   }
 
   #changed(key?: string): void {
+    this.#applyHolds(key);
     this.#changes++;
     for (const follower of this.#listeners) follower(key);
   }
@@ -449,6 +476,7 @@ function makeCatalogEntry(entry: KeyVersion): string {
     state: _now,
     stateSince: _since,
     stateMark: _how,
+    hold: _hold,
     compromisedAt: _lost,
     ...held
   } = others;

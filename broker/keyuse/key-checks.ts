@@ -9,6 +9,7 @@ import type { Caller } from '../identity/caller.ts';
 import { actsFor } from '../identity/caller-facts.ts';
 import { checkDataKeyRewrap, needsNewDataKey } from '../keys/exposed-versions.ts';
 import type { KeyCatalog, KeyVersion } from '../keys/key-catalog.ts';
+import { holdFailure } from '../keys/key-hold.ts';
 import { isCompromised, type KeyState, STATE_USES } from '../keys/key-state.ts';
 import { isImported } from '../keys/provenance.ts';
 import type { Reason } from '../proto/reasons.ts';
@@ -70,6 +71,11 @@ function isInUse({ state }: KeyVersion, step: Step): boolean {
   return isReading(step) ? reads : makes;
 }
 
+/** A held version still decrypts, so that stored data stays readable. It does not vouch for signatures or MACs. */
+function checkHold(version: KeyVersion, step: Step): Failure | undefined {
+  return isDecrypting(step) ? undefined : holdFailure(version);
+}
+
 /** How long a rolled-back version of a key with `rotation.needs` still signs, while agents reload their applications. */
 const ROLLBACK_GRACE_MS = 300_000;
 
@@ -126,6 +132,8 @@ export function checkKeyState(
   // Version objects are immutable, so any change produces a different object.
   if (now === version && !isRolledBack(now)) return undefined;
   if (now === undefined) return versionLost(permitted, version.name, undefined, catalog, stage);
+  const held = checkHold(now, permitted);
+  if (held !== undefined) return held;
   if (provesPossession(now.state, permitted)) return undefined;
   if (isInGrace(permitted, now, catalog, policy)) return undefined;
   const isAllowed = stage === 'before' ? isInUse(now, permitted) : STATE_USES[now.state].reads;
@@ -231,6 +239,8 @@ export function resolveKeyAlgorithm(
     void onRefusal(new Refused(use, new Failure(reason, text), decision));
   const { state, purpose, algorithms } = version;
   if (!hasGrace && !isInUse(version, use)) onRefusal(new Refused(use, unusable(state), decision));
+  const held = checkHold(version, use);
+  if (held !== undefined) onRefusal(new Refused(use, held, decision));
   if (onlyDecrypts(version, use))
     refuse(
       'KEY_UNUSABLE',

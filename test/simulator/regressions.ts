@@ -203,6 +203,10 @@ export const RARE_PATHS: Readonly<Record<string, string>> = {
     '3 renew renew:1:4 rotate-renewal-ca renew:2 failover repair renew-copy:1 renew',
   'renewal goes on after a restore has lost a rotation of its CA':
     '1 renew backup rotate-renewal-ca repair renew restore repair renew',
+  'the advice after a restore brings back the renewal CA that the backup lacks':
+    '1 backup:2:76 renew:1:50 restore-state:1:11 retry-renewal:2:66 repair renew',
+  'a restore holds the keys that were replaced since the backup, and the repair ends every alarm':
+    '1 backup:1:92 change-policy:2:18 restrict-everything:2:25 restore-state:2:51 repair:2:92 status:2:92',
   'a restored state still notices a copied certificate':
     '1 renew backup renew restore-state repair renew-copy repair',
   "a member names a peer's crash as a possible cause of an unknown version":

@@ -32,7 +32,7 @@ export function addRestore(program: Command, context: CliContext): void {
   const command = program
     .command('restore')
     .description(
-      "Restore the state from a backup, and start a new audit log that names the old one as its predecessor. Key uses since the backup are unknown, so approvals are voided, budgets are exhausted, rules with guards are frozen, and AES keys can only decrypt until they are rotated. Run it as the broker's user, with the broker stopped. See docs/guides/backup-restore.md.",
+      "Restore the state from a backup, and start a new audit log that names the old one as its predecessor. Key uses since the backup are unknown, so approvals are voided, budgets are exhausted, rules with guards are frozen, AES keys can only decrypt until they are rotated, and a key whose tokens have a newer version is held. Run it as the broker's user, with the broker stopped. See docs/guides/backup-restore.md.",
     )
     .argument('[backup]', `a directory created by ${commandName('backup create')}`)
     .requiredOption('--reason <text>', 'reason, recorded in the audit log')
@@ -125,7 +125,7 @@ function reportText(report: RestoreReport): string {
       supersededFileField(report.supersededPolicyFile),
       [
         'next',
-        `start the broker: it updates the state from the log, and ${lastmile`status`} shows the changes`,
+        `start the broker: it updates the state from the log, and ${lastmile`status`} shows the changes and any held keys`,
       ],
     ]);
   }
@@ -161,7 +161,8 @@ function stepsAfter(origin: string, done: NonNullable<RestoreReport['newLog']>):
       done.lostPolicy,
       `The policy ${done.lostPolicy} was activated last, but its text is missing: apply it again.`,
     ),
-    `Key versions created after the backup exist only on the tokens. List them with ${lastmile`keys unknown`}, and add --adopt to decrypt and verify with them again (scheduled rotation is suspended for a week).`,
+    `Keys and versions created after the backup exist only on the tokens. List them with ${lastmile`keys unknown`}, and add --adopt to decrypt and verify with them again (scheduled rotation is suspended for a week).`,
+    `A key whose tokens have a newer version is held: it only decrypts, and is not published. Resume each held version or mark it compromised, with the commands in ${lastmile`status`}.`,
     ...where(done.pausedRotations, `Resume or roll back each rotation in ${lastmile`keys rotation list`}.`),
     ...where(done.pausedPlans, `Resume or cancel each plan in ${lastmile`rotate status`}.`),
     ...where(

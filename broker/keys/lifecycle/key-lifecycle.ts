@@ -11,6 +11,7 @@ import type { KeyCatalog, KeyVersion } from '../key-catalog.ts';
 import { isInService, type KeyState, unsuspendedState } from '../key-state.ts';
 import { tokensMissingVersion } from '../replicas.ts';
 import type { TokenKeys } from '../token-keys.ts';
+import type { RestoreHolds } from '../unknown/restore-holds.ts';
 
 export type Transition =
   | 'activate'
@@ -70,9 +71,11 @@ export function stateAfter(
     stateMark,
     compromisedAt,
     provenance,
-  }: Pick<KeyVersion, 'state' | 'stateMark' | 'compromisedAt' | 'provenance'>,
+    hold,
+  }: Pick<KeyVersion, 'state' | 'stateMark' | 'compromisedAt' | 'provenance' | 'hold'>,
 ): KeyState {
   if (transition !== 'resume') return TRANSITIONS[transition].to;
+  if (hold !== undefined) return state;
   if (isRetired({ state, stateMark })) return 'deactivated';
   if (state === 'destroy-scheduled') return compromisedAt === '' ? 'deactivated' : 'compromised';
   if (provenance === 'adopted') return 'deactivated';
@@ -91,6 +94,7 @@ export class KeyLifecycle {
   readonly #keys: TokenKeys;
   readonly #activationBlocker: ActivationCheck;
   readonly #shared: Pick<SharedKeys, 'requireEverywhere'> | undefined;
+  readonly #holds: Pick<RestoreHolds, 'release'> | undefined;
 
   /** @param activationCheck returns a reason to block an activation, or undefined */
   constructor(
@@ -98,7 +102,9 @@ export class KeyLifecycle {
     keys: TokenKeys,
     activationCheck: ActivationCheck = () => undefined,
     shared?: Pick<SharedKeys, 'requireEverywhere'>,
+    holds?: Pick<RestoreHolds, 'release'>,
   ) {
+    this.#holds = holds;
     this.#shared = shared;
     this.#activationBlocker = activationCheck;
     this.#catalog = catalog;
@@ -123,6 +129,13 @@ export class KeyLifecycle {
       const next = this.check(transition, name, version, remaining);
       await this.#retest(next);
       if (shared !== undefined) await shared.requireEverywhere(next);
+    }
+    if (transition === 'resume') {
+      recheck?.();
+      const current = this.check(transition, name, version, remaining);
+      await this.#holds?.release(current);
+      // Resuming a held version only ends the hold.
+      if (current.hold !== undefined) return this.#catalog.find(name, version) ?? current;
     }
     const step = shared && during && { step: during.step, since: during.since };
     for (;;) {
@@ -243,6 +256,7 @@ function isRestriction(transition: Transition, { state }: KeyVersion): boolean {
 }
 
 function isAllowed(transition: Transition, version: KeyVersion): boolean {
+  if (version.hold !== undefined && transition === 'resume') return true;
   if (isRolledBack(version) && transition === 'resume') return true;
   if (isRetired(version) && transition === 'resume') return true;
   const { state, purpose } = version;

@@ -5,6 +5,7 @@ import type { PolicySet, Publication } from '../../../policy/decision.ts';
 import type { StaticDocument } from '../../proto/static-document.ts';
 import { CompromisedKeys } from '../compromised-keys.ts';
 import { everyObject, type KeyVersion, publishKey } from '../key-catalog.ts';
+import { shownState } from '../key-hold.ts';
 import { isPublished, type KeyState } from '../key-state.ts';
 import { distinctPublicKeys } from '../public-keys.ts';
 
@@ -54,7 +55,7 @@ function keysWithState(version: KeyVersion, compromised: CompromisedKeys): reado
     // Keep reporting a compromise after destruction, which does not make an attacker's signatures trustworthy.
     const lostAt = compromised.since(key.spki);
     if (lostAt !== undefined) return { ...key, version, state: 'compromised', since: lostAt };
-    return { ...key, version, state: version.state, since: version.stateSince };
+    return { ...key, version, state: shownState(version), since: version.stateSince };
   });
 }
 

@@ -31,6 +31,8 @@ export class TokenSurvey {
   listing: { readonly since: number; readonly done: Promise<void> } | undefined;
   /** Why the last listing failed. */
   failure: string | undefined;
+  /** The token's serial at the last complete listing. */
+  listedSerial: string | undefined;
   readonly #unownedClaim: (object: FoundObject) => LabelClaim | undefined;
   readonly #closed: AbortSignal;
   readonly #byStem = new Map<string, Map<string, Sighting>>();
@@ -53,6 +55,10 @@ export class TokenSurvey {
 
   get isEmpty(): boolean {
     return this.#byStem.size === 0;
+  }
+
+  all(): readonly Sighting[] {
+    return [...this.#byStem.values()].flatMap((sightings) => [...sightings.values()]);
   }
 
   /** Sightings outlast a login, so that a token's outage releases neither a number nor a held rotation. */
@@ -114,7 +120,7 @@ export class TokenSurvey {
 
   async #list(): Promise<void> {
     this.#listedLogin = this.token.loginGeneration;
-    const gone = new Set([...this.#byStem.values()].flatMap((sightings) => [...sightings.values()]));
+    const gone = new Set(this.all());
     try {
       for await (const object of this.#keysOnToken()) {
         const sighting = this.#note(object);
@@ -128,6 +134,7 @@ export class TokenSurvey {
       return;
     }
     for (const sighting of gone) this.#forget(sighting);
+    this.listedSerial = this.token.knownSerial;
     this.failure = undefined;
     this.#retryAt = 0;
     this.#retryMs = FIRST_RETRY_MS;

@@ -245,7 +245,7 @@ describe('the background listing', () => {
   it("ignores this broker's unfinished objects", async () => {
     const ckaId = place(`${KEY}#2`);
     await start({ unfinished: { has: (one) => one === ckaId, hasDeleted: () => false } });
-    expect(await unknown.search([])).toEqual({ objects: [], unsearched: [] });
+    expect(await unknown.search([])).toEqual({ objects: [], ofOtherKeys: [], unsearched: [] });
   });
 
   it('keeps the findings of an unreachable token, which a search names', async () => {

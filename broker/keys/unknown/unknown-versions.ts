@@ -3,7 +3,8 @@
  *
  * A search by exact label precedes each new version. One background listing for each login finds the rest: labels with
  * a random part, versions whose predecessors were destroyed, and keys that are not due. A label proves nothing, so an
- * object can only take a number out of use, hold a scheduled rotation and raise an alert.
+ * object can only take a number out of use, hold a scheduled rotation and raise an alert, except after a restore: see
+ * `RestoreHolds`.
  */
 
 import type { TokenAdapter } from '../../../hsm-adapters/adapter.ts';
@@ -29,6 +30,8 @@ export interface UnknownObject extends FoundObject {
 interface UnknownSearch {
   /** Sorted by key, version and serial. */
   readonly objects: readonly UnknownObject[];
+  /** The objects that fit no key in the catalog, if no key was named. `key` is as much of the name as the label has. */
+  readonly ofOtherKeys: readonly UnknownObject[];
   /** Empty if the search is complete. */
   readonly unsearched: readonly { readonly token: string; readonly why: string }[];
 }
@@ -67,6 +70,10 @@ const POLL_MS = 200;
 export class UnknownVersions implements Disposable {
   /** A dismissed object holds nothing and raises no alert. Its number stays out of use. */
   isDismissed: (object: UnknownObject) => boolean = () => false;
+  /** A search awaits this, so that a restore's survey sees each object before an operator can decide about it. */
+  afterListing: () => Promise<void> = async () => undefined;
+  /** Called before a new key gets its name. @throws Failure see `RestoreHolds.requireUnusedName` */
+  requireUnusedName: (key: string, imported?: Pick<FoundObject, 'label' | 'ckaId'>) => void = () => undefined;
   readonly #options: UnknownVersionsOptions;
   readonly #byToken = new WeakMap<TokenAdapter, TokenSurvey>();
   /** In a cluster, the sightings that no peer has recorded or removed in time. */
@@ -132,12 +139,26 @@ export class UnknownVersions implements Disposable {
         return { token: token.name, why: survey.failure };
       }),
     );
-    const stale = await this.#awaitPeers(names);
-    const found = withDismissed ? this.#candidates(names) : this.#undismissed(names);
+    await this.afterListing();
+    const stale = await this.#awaitPeers(names ?? [...this.#options.catalog.names(), ...this.#otherNames()]);
+    const objectsOf = (wanted: readonly string[] | undefined): UnknownObject[] =>
+      (withDismissed ? this.#candidates(wanted) : this.#undismissed(wanted)).map(({ object }) => object);
     return {
-      objects: found.map(({ object }) => object),
+      objects: objectsOf(names),
+      ofOtherKeys: names === undefined ? objectsOf(this.#otherNames()) : [],
       unsearched: outcomes.flatMap(({ token, why = stale }) => (why === undefined ? [] : { token, why })),
     };
+  }
+
+  /** Waits for this login's listing. Returns true if `known` then has all of the token's objects. Never rejects. */
+  async listOnce(token: TokenAdapter): Promise<boolean> {
+    const survey = this.#surveyOf(token);
+    survey.listIfDue();
+    await survey.listing?.done;
+    const stale = await this.#awaitPeers(undefined);
+    return (
+      stale === undefined && survey.listedSerial !== undefined && survey.listedSerial === token.knownSerial
+    );
   }
 
   /** Looks for the key's next versions, for `freeNumber`. No token or object can make it fail. */
@@ -148,10 +169,11 @@ export class UnknownVersions implements Disposable {
     await this.#unlessUrgent(key, looking);
   }
 
-  /** True if the tokens have a newer version than the catalog, or a listing has yet to show that they have none. */
+  /** True if a restore holds the key, its tokens have a newer version, or a listing has yet to show that they have none. */
   async holdsSchedule(key: string): Promise<boolean> {
     const newest = this.#options.catalog.versions(key).at(-1);
     if (newest === undefined) return false;
+    if (this.#options.catalog.find(key, 0)?.hold !== undefined) return true;
     const hasNewer = (): boolean => this.known(key).some(({ version }) => version > newest.version);
     if (hasNewer()) return true;
     await this.#unlessUrgent(
@@ -260,6 +282,16 @@ export class UnknownVersions implements Disposable {
     }
   }
 
+  /** Returns the names in the labels that fit no key in the catalog. It reads the whole catalog. */
+  #otherNames(): string[] {
+    const names = this.#options.catalog.names();
+    const stems = this.#surveys().flatMap((survey) => {
+      const fitting = new Set(names.flatMap((key) => survey.of(key)));
+      return survey.all().flatMap((sighting) => (fitting.has(sighting) ? [] : sighting.stem));
+    });
+    return [...new Set(stems)].sort();
+  }
+
   #undecided(keys?: readonly string[]): readonly Candidate[] {
     return this.#undismissed(keys).filter(({ object }) => !this.#isAbandoned(object));
   }
@@ -350,13 +382,14 @@ export class UnknownVersions implements Disposable {
   }
 
   #surveys(): readonly TokenSurvey[] {
-    return this.#options.keys.tokens.map((token) => {
-      const survey =
-        this.#byToken.get(token) ??
-        new TokenSurvey(token, (object) => this.#unownedClaim(token, object), this.#closing.signal);
-      this.#byToken.set(token, survey);
-      return survey;
-    });
+    return this.#options.keys.tokens.map((token) => this.#surveyOf(token));
+  }
+
+  #surveyOf(token: TokenAdapter): TokenSurvey {
+    return this.#byToken.getOrInsertComputed(
+      token,
+      () => new TokenSurvey(token, (object) => this.#unownedClaim(token, object), this.#closing.signal),
+    );
   }
 }
 

@@ -8,6 +8,7 @@ import type { Operation } from '../../../policy/operations.ts';
 import { denied, Failure } from '../../common/errors/failure.ts';
 import type { Caller } from '../../identity/caller.ts';
 import type { KeyVersion, PublishedKey } from '../../keys/key-catalog.ts';
+import { holdFailure } from '../../keys/key-hold.ts';
 import { newestOwn } from '../../keys/new-key-request.ts';
 import { acceptedJwks } from '../../keys/publication/key-set.ts';
 import type { Call } from '../idempotency/call.ts';
@@ -96,7 +97,8 @@ export class KeyLookup {
       problem: () => keySetProblem(request),
       answer: (use) => {
         const jwks = this.#acceptedJwks(use);
-        if (this.#parts.catalog.find(use.key, 0) === undefined) return { jwks, active: undefined };
+        const active = this.#parts.catalog.find(use.key, 0);
+        if (active === undefined || active.hold !== undefined) return { jwks, active: undefined };
         return { jwks, active: this.#noteLookup(caller, request, this.#published(use, request)) };
       },
     });
@@ -131,9 +133,11 @@ export class KeyLookup {
       const message = `${version.id} is suspended, so verifiers must not trust its public key`;
       throw new Refused(use, new Failure('KEY_UNUSABLE', message));
     }
+    const held = holdFailure(version);
+    if (held !== undefined) throw new Refused(use, held);
     const newest = newestOwn(catalog.versions(version.name));
     const next =
-      request.version === 0 && newest?.state === 'pre-activation'
+      request.version === 0 && newest?.state === 'pre-activation' && newest.hold === undefined
         ? { version: newest.version, keys: publishedKeysOf(newest) }
         : undefined;
     return { version, keys: [first, ...rest], next };

@@ -7,6 +7,7 @@ import { SerialWork } from '../../common/serial-work.ts';
 import type { Caller } from '../../identity/caller.ts';
 import { sha256Text } from '../../keys/algorithms.ts';
 import { everyObject, type KeyVersion, type PublishedKey, publishKey } from '../../keys/key-catalog.ts';
+import { shownState } from '../../keys/key-hold.ts';
 import { isPublished, isWithdrawn } from '../../keys/key-state.ts';
 import { distinctPublicKeys } from '../../keys/public-keys.ts';
 import type { Rotation } from '../../keys/rotation/rotation-state.ts';
@@ -104,8 +105,9 @@ export class KeyWatch {
   /** Shows a version as compromised if its key pair is compromised under another name, as the key status list does. */
   #asShown(version: KeyVersion): KeyVersion {
     if (isWithdrawn(version.state)) return version;
-    if (!this.#options.catalog.compromised.hasAny(everyObject(version))) return version;
-    return { ...version, state: 'compromised' };
+    if (this.#options.catalog.compromised.hasAny(everyObject(version)))
+      return { ...version, state: 'compromised' };
+    return version.hold === undefined ? version : { ...version, state: shownState(version) };
   }
 
   /** Call it when a key's versions or rotation plan may have changed. Omit `key` for all keys or a new policy. */

@@ -6,6 +6,7 @@ import { CliError, EXIT } from '../../common/errors/cli-error.ts';
 import { statePath } from '../../common/state-files/names.ts';
 import { createLog } from '../../common/telemetry/log.ts';
 import { KeyCatalog } from '../../keys/key-catalog.ts';
+import { recordRestore } from '../../keys/unknown/restore-holds.ts';
 import { openState } from '../../state/open-state.ts';
 import type { StateStore } from '../../state/sqlite/database.ts';
 import { portOf } from '../../state/sqlite/port.ts';
@@ -69,6 +70,7 @@ export async function discardHistory({
   const { leafIndex } = await appendHistory(signedLog.audit, { ...before, history, why: reason, epochs });
   const { origin } = config.audit;
   if (hasLostState) raiseNumberFloor(store, origin);
+  if (hasLostState) await recordRestore(store, config.tokens);
   if (hasLostState) await presumeActive(config, store, policy);
   return { origin, leafIndex, history, dataId: await assignDataId(config), ...spent };
 }

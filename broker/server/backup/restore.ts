@@ -22,6 +22,7 @@ import { statePath } from '../../common/state-files/names.ts';
 import { readText } from '../../common/text/read-file.ts';
 import { KeyCatalog } from '../../keys/key-catalog.ts';
 import { verifierKeyOf } from '../../keys/log-key/log-signers.ts';
+import { recordRestore } from '../../keys/unknown/restore-holds.ts';
 import { isClusteredState } from '../../state/cluster/is-clustered.ts';
 import { Replica } from '../../state/cluster/replica.ts';
 import { STATE_IDS, StateStore } from '../../state/sqlite/database.ts';
@@ -95,7 +96,10 @@ export async function restore(options: RestoreOptions): Promise<RestoreReport> {
       store,
       verifierKeys,
     };
-    return await (keepLog ? continueLog(restoring) : beginLog(restoring, origin));
+    const done = await (keepLog ? continueLog(restoring) : beginLog(restoring, origin));
+    // A member gets the newer keys, and what happened to them, from its cluster.
+    if (!isClusteredState(store)) await recordRestore(store, config.tokens);
+    return done;
   });
 }
 

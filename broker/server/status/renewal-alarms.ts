@@ -25,13 +25,25 @@ const KINDS = [
   { state: 'stopped', id: 'renewal-stopped', hosts: 'that have stopped renewing', step: REPAIR },
 ] as const;
 
-export function missingCaAlarm(): Alarm {
+/** @param isOnTokens true if the tokens have a key of that name, which may have signed the hosts' certificates */
+export function missingCaAlarm(isOnTokens = false): Alarm {
   const summary = 'no certificate can be renewed without the renewal CA';
   const command = lastmileLine`keys create ${RENEWAL_CA_KEY} --purpose sign --algorithm ES256`;
+  const about = [RENEWAL_CA_KEY];
+  if (!isOnTokens) return alarm('renewal-ca-missing', { about, summary, remedy: [{ command }] });
   return alarm('renewal-ca-missing', {
-    about: [RENEWAL_CA_KEY],
-    summary,
-    remedy: [{ command }],
+    about,
+    summary: `${summary}, which only the tokens have: the certificates that it signed are not trusted`,
+    remedy: [
+      {
+        command: lastmileLine`keys unknown ${RENEWAL_CA_KEY} --adopt --reason '…'`,
+        when: 'this broker created it, and its data was restored or reverted since',
+      },
+      {
+        command: lastmileLine`keys unknown ${RENEWAL_CA_KEY} --dismiss --reason '…'`,
+        when: "it is another broker's",
+      },
+    ],
   });
 }
 

@@ -134,6 +134,9 @@ function startBlocker(key: string, sources: ScheduleSources): Blocker {
   }
   if (!Number.isFinite(clock.uncertaintyMs())) return UNCERTAIN_CLOCK;
   const newest = catalog.versions(key).at(-1)?.version ?? 0;
+  if (catalog.find(key, 0)?.hold !== undefined) {
+    return { id: 'rotation-held-by-unknown-version', fact: 'a restore holds the key' };
+  }
   if (unknownVersions.known(key).some(({ version }) => version > newest)) {
     return { id: 'rotation-held-by-unknown-version', fact: 'a token has an unknown newer version' };
   }

@@ -98,6 +98,9 @@ import { StateRecovery } from './state-recovery.ts';
 import { StatusReport } from './status-report.ts';
 import { LogWitnesses } from './witnesses.ts';
 
+/** Restored keys are held until their tokens are surveyed. Waiting spares callers the refusals, and verifiers an empty key set. */
+const RESTORE_SURVEY_WAIT_MS = 20_000;
+
 interface CoreOptions {
   readonly control?: BrokerComponents['control'];
   readonly prepared?: PreopenedComponents;
@@ -197,6 +200,7 @@ export async function openCore(
     void onTokens.administration.removeLeftovers();
     void history.search();
     void onTokens.unknownVersions.tick();
+    void onTokens.restoreHolds.survey();
     void firstLogKey.ensure();
   };
   opened.defer(() => onTokens.pool.marks.close());
@@ -281,6 +285,8 @@ async function openTokens(storage: Storage, policy: BrokerComponents['policy']) 
   const proven = adopted ?? createSelfTestedKeys({ config, tokens, catalog, audit, counts, log });
   const onTokens = keysOnTokens({
     config,
+    store,
+    cluster,
     proven,
     sharedKeys: storage.clusterCode?.shareKeys(opened, { ...base, ...proven, signedLog, policy, config }),
     catalog,
@@ -292,6 +298,7 @@ async function openTokens(storage: Storage, policy: BrokerComponents['policy']) 
     residencyOf: (key) => policy.current.residencyOf(key),
     certificateProfiles: () => policy.current.certificateProfiles,
   });
+  opened.use(onTokens.restoreHolds);
   const adoption = adoptionParts(onTokens.unknownVersions, store, () => audit.reader.queries());
   return { users, freezes, firstLeaf, adopted, tokens, counts, onTokens: { ...onTokens, adoption } };
 }
@@ -501,7 +508,10 @@ async function startLogSigning(services: Services) {
   const { config, log, prepared, opened, signedLog, policy, pagesAndEgress } = services;
   const { tokens, adopted, onTokens, counting, manifest } = services;
   const { keys, pool } = onTokens;
-  tokens.watch((token) => manifest.tokenChanged(token));
+  tokens.watch((token) => {
+    manifest.tokenChanged(token);
+    void onTokens.restoreHolds.survey();
+  });
   // The program is hashed while the workers start. An upgrade does not wait: requests are held, and tokens were retried.
   if (adopted === undefined || prepared?.handedOverSize === undefined)
     await Promise.all([tokens.settled(), describeProgram()]);
@@ -516,6 +526,7 @@ async function startLogSigning(services: Services) {
   const witnesses = opened.use(await LogWitnesses.open({ config, signedLog, pagesAndEgress, log }));
   await witnesses.start(() => signedLog.connectSigner(keys), prepared?.handedOverSize !== undefined);
   await onTokens.administration.removeLeftovers();
+  await waitAtMost(RESTORE_SURVEY_WAIT_MS, onTokens.restoreHolds.start());
   const history = opened.use(await openHistory(services));
   const firstLogKey = opened.use(new FirstLogKey({ ...counting, policy }));
   await waitAtMost(FIRST_KEY_WAIT_MS, firstLogKey.ensure());

@@ -17,8 +17,11 @@ import { TokenMarks } from '../../keys/tokens/token-marks.ts';
 import type { TokenPool } from '../../keys/tokens/token-pool.ts';
 import { WorkloadKeys } from '../../keys/tokens/workload-keys.ts';
 import { UnfinishedObjects } from '../../keys/unfinished-objects.ts';
+import { RestoreHolds } from '../../keys/unknown/restore-holds.ts';
 import { UnknownVersions } from '../../keys/unknown/unknown-versions.ts';
+import type { Cluster } from '../../state/cluster/cluster.ts';
 import type { Freezes } from '../../state/freezes.ts';
+import type { StateStore } from '../../state/sqlite/database.ts';
 import type { EncryptionStore } from '../../state/tables/encryption-rows.ts';
 import type { LastmileConfig } from '../config/config.ts';
 import { checkNextIssuerKey } from '../policy/issuer-validity.ts';
@@ -32,6 +35,7 @@ export interface KeysOnTokens {
   readonly workloadKeys: WorkloadKeys;
   readonly administration: KeyAdministration;
   readonly unknownVersions: UnknownVersions;
+  readonly restoreHolds: RestoreHolds;
   readonly lifecycle: KeyLifecycle;
   readonly sharedKeys: SharedKeys | undefined;
 }
@@ -72,6 +76,8 @@ export function createSelfTestedKeys(options: {
 
 export function keysOnTokens(options: {
   readonly config: LastmileConfig;
+  readonly store: StateStore;
+  readonly cluster: Cluster | undefined;
   readonly proven: SelfTestedKeys;
   readonly sharedKeys: SharedKeys | undefined;
   readonly catalog: KeyCatalog;
@@ -112,6 +118,9 @@ export function keysOnTokens(options: {
     claims,
   });
   const unknownVersions = new UnknownVersions({ catalog, keys, unfinished, claims, peers: sharedKeys });
+  const restoreHolds = new RestoreHolds({ ...options, keys, unknown: unknownVersions });
+  unknownVersions.afterListing = () => restoreHolds.survey();
+  unknownVersions.requireUnusedName = (key, imported) => restoreHolds.requireUnusedName(key, imported);
   const administration = new KeyAdministration(
     catalog,
     keys,
@@ -132,6 +141,7 @@ export function keysOnTokens(options: {
         earlier.flatMap(distinctPublicKeys),
       ),
     sharedKeys,
+    restoreHolds,
   );
   return {
     tokens,
@@ -141,6 +151,7 @@ export function keysOnTokens(options: {
     workloadKeys,
     administration,
     unknownVersions,
+    restoreHolds,
     lifecycle,
     sharedKeys,
   };

@@ -72,10 +72,11 @@ async function openRenewal(needs: Needs): Promise<Pick<BrokerComponents, 'renewa
   return { renewal: { lines, successors, monitor, lifetimes } };
 }
 
-function renewalAlarms({ configuration, catalog, renewal }: BrokerComponents): Alarm[] {
+function renewalAlarms({ configuration, catalog, renewal, unknownVersions }: BrokerComponents): Alarm[] {
   if (!isOn(configuration.current.renewal)) return [];
   const ofLines = lineAlarms(renewal.monitor.failing());
-  return catalog.versions(RENEWAL_CA_KEY).length === 0 ? [missingCaAlarm(), ...ofLines] : ofLines;
+  if (catalog.versions(RENEWAL_CA_KEY).length > 0) return ofLines;
+  return [missingCaAlarm(unknownVersions.known(RENEWAL_CA_KEY).length > 0), ...ofLines];
 }
 
 export function renewalHandler(parts: BrokerComponents): RenewalHandler {

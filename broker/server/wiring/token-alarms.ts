@@ -27,7 +27,12 @@ export function tokenAlarms(parts: BrokerComponents): Alarm[] {
     ...replicaAlarms({ tokens, catalog, keys, pool, drainedAt: (name) => parts.tokens.drainedAt(name) }),
     ...sickTokenAlarms({ tokens, catalog, pool }),
     ...workerAlarms(parts),
-    ...unknownVersionAlarms(parts.unknownVersions, parts.config.audit.key, clusterPolicy !== undefined),
+    ...unknownVersionAlarms(
+      parts.unknownVersions,
+      parts.config.audit.key,
+      clusterPolicy !== undefined,
+      parts.restoreHolds.undecided(),
+    ),
     ...storedMarkAlarms(parts),
     ...residencyAlarms(catalog, keys),
     ...parts.administration.alarms(),

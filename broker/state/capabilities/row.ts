@@ -8,6 +8,7 @@ interface StoredVersion
   extends Pick<KeyVersionRow, 'name' | 'version' | 'purpose' | 'state' | 'rawSigning' | keyof StateTime> {
   readonly algorithms: readonly string[];
   readonly spec: { readonly type: string };
+  readonly hold?: string | undefined;
 }
 
 /** What a rollback would leave to the previous build. */

@@ -29,6 +29,16 @@ function suspendedDeactivated({ catalog }: StoredData): string[] {
     );
 }
 
+function heldVersions({ catalog }: StoredData): string[] {
+  return catalog
+    .all()
+    .filter(({ hold }) => hold !== undefined)
+    .map(
+      ({ name, version }) =>
+        `would use and publish ${name}@${version}, which a restore holds: resume it, or mark it compromised`,
+    );
+}
+
 const TABLE = {
   'except-methods': {
     neededBy: 'every member',
@@ -100,6 +110,11 @@ const TABLE = {
               'forgets what renamed, named or merged limits and guards counted under their other names: lower each `max` by that amount, and freeze such rules with guards',
             ],
     },
+  },
+  'restore holds': {
+    neededBy: 'no member',
+    inPolicy: 'never',
+    rollback: { effect: 'blocks', uses: heldVersions },
   },
 } satisfies Record<string, CapabilityRow> & Record<CapabilityWithTable, RowWithTable>;
 

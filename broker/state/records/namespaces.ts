@@ -6,7 +6,7 @@
 import { hash } from 'node:crypto';
 import type { StateStore } from '../sqlite/database.ts';
 import { type BearerRow, latestBindings } from '../tables/bearer-rows.ts';
-import type { Namespace } from './namespace.ts';
+import type { Namespace, WriteMode } from './namespace.ts';
 
 const digestOf = (text: string): string => hash('sha256', text, 'base64url');
 
@@ -181,6 +181,66 @@ export const TYPED_KEYS: Namespace<TypedKey, TypedKey, 'all', 'insert'> = {
   decode: ({ holder }) => ({ key: holder }),
 };
 
+interface OfRestore {
+  /** Counts the restores that led to this state, from 1. */
+  readonly restore: number;
+}
+
+/** A workload's key as a restore left it. */
+export interface RestoredKey {
+  readonly key: string;
+  readonly newest: number;
+  /** The versions that were active or awaited activation. */
+  readonly inService: readonly number[];
+}
+
+export interface RestoreHold extends OfRestore, RestoredKey {}
+
+interface Restore extends OfRestore {
+  /** The names and serials of the tokens to survey. */
+  readonly tokens: readonly string[];
+  readonly keys: readonly RestoredKey[];
+}
+
+function restoreRecords<Value extends OfRestore, Mode extends WriteMode>(
+  prefix: string,
+  write: Mode,
+  name: (value: Value) => string,
+): Namespace<Value, Value, OfRestore | 'all', Mode> {
+  return {
+    prefix,
+    write,
+    lifetime: 'permanent',
+    path: (value) => [String(value.restore), name(value)],
+    scope: (scope) => (scope === 'all' ? [] : [String(scope.restore)]),
+    encode: (value) => ({ holder: JSON.stringify(value) }),
+    decode: ({ holder }) => JSON.parse(holder) as Value,
+  };
+}
+
+/** What each restore brought back. The prefixes of the next three begin with this one's. See `RestoreHolds`. */
+export const RESTORES = restoreRecords<Restore, 'insert'>('restore', 'insert', () => 'keys');
+
+/** The tokens that have been searched for newer versions. */
+export const RESTORE_SURVEYS = restoreRecords<OfRestore & { readonly token: string }, 'insert'>(
+  'restore-survey',
+  'insert',
+  ({ token }) => token,
+);
+
+/** The keys of which a search found a newer version. */
+export const RESTORE_HOLDS = restoreRecords<RestoreHold, 'insert'>(
+  'restore-hold',
+  'insert',
+  ({ key }) => key,
+);
+
+/** The versions that an operator has resumed. A permissive change must not wait in the outbox, so it is a claim. */
+export const RESTORE_RELEASES = restoreRecords<
+  OfRestore & { readonly key: string; readonly version: number },
+  'claim'
+>('restore-release', 'claim', ({ key, version }) => `${key}#${version}`);
+
 export const NAMESPACES = [
   ...Object.values(RUN_ACTORS),
   ...Object.values(WAITING_JOBS),
@@ -189,6 +249,10 @@ export const NAMESPACES = [
   OBJECT_CLAIMS,
   RECORD_LOSSES,
   TYPED_KEYS,
+  RESTORES,
+  RESTORE_SURVEYS,
+  RESTORE_HOLDS,
+  RESTORE_RELEASES,
 ];
 
 /** Returns the name under which recovery reports a row of an attestation entry: a record's, or `bearer` for a token. */

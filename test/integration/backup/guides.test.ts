@@ -262,6 +262,11 @@ it('a restore keeps freezes and policy governance, voids approvals, treats budge
 
 it("after the runbook's steps, all ciphertexts decrypt, encryption resumes, and a replay guard has its last value from the audit sink", async () => {
   await runbook.next('4.');
+  const stateOfFirst = async () =>
+    (await admin.admin('GetKey', { key: DATA })).versions.find(({ version }) => version === 1).state;
+  expect(await stateOfFirst()).toBe('active, held');
+  await runbook.next('4.');
+  expect(await stateOfFirst()).toBe('active');
   const isWarned = async () =>
     (await status(admin)).warnings.some((text) => text.includes('encryption is disabled'));
   const alarms = async () => (await status(admin)).alarms;

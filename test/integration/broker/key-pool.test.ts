@@ -114,6 +114,8 @@ it.each([
 
   await lastmile('keys pool fill dns --algorithm ES256 --size 1');
   expect(await claimedPublicKey()).not.toBe(lost);
+  expect(await lastmile('keys pool list')).not.toContain('000001');
+  expect(await lastmile('keys unknown')).toContain('dns/pool-es256-000001');
 });
 
 it('spends the unclaimed keys of a broker whose missing history is discarded', async () => {

@@ -1,6 +1,7 @@
 /** Backups, restores and reverted disks. */
 
 import { readFileSync, rmSync } from 'node:fs';
+import type { Hsm } from '../deployment/hsm.ts';
 import { KEYS } from '../model/terms.ts';
 import type { World } from '../world.ts';
 import { type Actions, action } from './action.ts';
@@ -13,6 +14,28 @@ export function canRestoreState({ deployment, backup, branchedAt }: World): bool
   return deployment.hosts.includes(backup.host) && backup.isOfMember === deployment.isCluster;
 }
 
+/** Returns each `KEY@VERSION` that a label on the HSMs names. */
+async function versionsOn(hsms: readonly Hsm[]): Promise<string[]> {
+  const labels: string[] = [];
+  for (const { device } of hsms) {
+    const { administration } = device.seenAnew();
+    let cursor = '';
+    do {
+      const page = await administration.list(cursor);
+      labels.push(...page.objects.map(({ label }) => label));
+      cursor = page.cursor;
+    } while (cursor !== '');
+  }
+  return labels.filter((label) => label.includes('#')).map((label) => label.replace('#', '@'));
+}
+
+async function expectHolds({ deployment, model, backup }: World): Promise<void> {
+  const { a, b } = deployment.hsms;
+  const onHsms = await versionsOn(Object.values(deployment.hsms));
+  const onWorkingHsms = model.situation.hasHsmTrouble ? [] : await versionsOn([a, b]);
+  model.holds.restored({ backedUp: backup.versions, onHsms, onWorkingHsms }, model.uses);
+}
+
 /** The disk with a broker's state fails, and its audit log survives. */
 export async function restoreState(world: World): Promise<boolean> {
   if (!canRestoreState(world)) return false;
@@ -21,6 +44,7 @@ export async function restoreState(world: World): Promise<boolean> {
   // A cluster's database still has them.
   if (!world.deployment.isCluster) model.backedUpVersions = backup.versions;
   await world.stop(host, 'crashed');
+  if (!world.deployment.isCluster) await expectHolds(world);
   rmSync(host.path('data/state'), { recursive: true });
   world.loseRecordsOf(host);
   model.spends.forgetGrants();
@@ -69,6 +93,7 @@ export const BACKUPS: Actions = {
     host.origin = backup.host.origin;
     host.dataId = old.dataId;
     host.writeConfiguration();
+    await expectHolds(world);
     model.lose('restore', (use) => use.order > backup.order || use.host !== backup.host.name);
     model.rewind(backup.order, 'changesAfterBackup');
     model.clocks.unseenAt = model.order;
@@ -133,6 +158,7 @@ export const SNAPSHOTS: Actions = {
       model.lose('reverted-broker', isLost);
       model.overlook('revertedBroker', isLost);
       model.rewind(order, 'revertedBroker');
+      model.holds.reverted();
     }
     model.clocks.unseenAt = model.order;
     model.situation.begin('recovery');

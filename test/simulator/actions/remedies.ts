@@ -24,6 +24,8 @@ const only =
   ({ alarm }) =>
     ids.includes(alarm.id);
 const wasDestroyed: Judgement = ({ world }, [version]) => world.model.holdings.destroyedVersions.has(version);
+const wasCompromised: Judgement = ({ world }, [version]) =>
+  world.model.restrictions.stateOf(`compromise ${version}`) !== 'lifted';
 
 /** For a command that has a condition: whether the condition holds. The operator skips any other such command. */
 const JUDGEMENTS: Record<string, Judgement> = {
@@ -37,6 +39,7 @@ const JUDGEMENTS: Record<string, Judgement> = {
   'ca dismiss': only('renewal-stopped'),
   'freeze credential': only('renewal-expired'),
   'keys bind': always,
+  'keys compromise': (at, operands) => at.alarm.id === 'key-versions-unknown' && wasCompromised(at, operands),
   'keys confirm': always,
   'keys deactivate': (at, operands) =>
     at.alarm.id === 'key-versions-stay-active' || wasDestroyed(at, operands),
@@ -44,7 +47,10 @@ const JUDGEMENTS: Record<string, Judgement> = {
   // It fails on a token that lacks the key.
   'keys import': always,
   'keys prepare': always,
-  'keys resume': only('schedule-future-dated'),
+  'keys resume': (at, operands) =>
+    at.alarm.id === 'key-versions-unknown'
+      ? !wasCompromised(at, operands)
+      : at.alarm.id === 'schedule-future-dated',
   'keys rotate': only(
     'key-on-single-token',
     'key-pair-on-single-token',
@@ -56,7 +62,10 @@ const JUDGEMENTS: Record<string, Judgement> = {
   'keys rotation roll-back': only('rotation-needs-issuer-certificate'),
   'keys take-off': always,
   // The action `dismiss` may have placed two foreign objects under one number, which cannot be adopted.
-  'keys unknown': ({ alarm }, [first]) => first !== '--dismiss' || alarm.about.join() === KEYS.jwt,
+  'keys unknown': ({ alarm }, operands) => {
+    if (alarm.id === 'renewal-ca-missing') return operands.includes('--adopt');
+    return operands[0] !== '--dismiss' || alarm.about.join() === KEYS.jwt;
+  },
   'policy abort': always,
   'policy activate': isRightPolicy,
   'policy reload': always,

@@ -71,8 +71,16 @@ async function hasAlert(world: World, host: Host, line: Line): Promise<boolean> 
   return printed.includes(line.firstKey);
 }
 
-function checkRefusal({ model }: World, host: Host, refusal: Refusal): void {
+/** A backup from before the CA's creation lacks it, until the repair adopts it. */
+function hasLostCa({ model }: World, host: Host): boolean {
+  return model.situation.has('recovery') && host.versions(RENEWAL_CA_KEY).length === 0;
+}
+
+function checkRefusal(world: World, host: Host, refusal: Refusal): void {
+  const { model } = world;
   if (refusal.reason === 'EVIDENCE_REPLAYED') model.verdicts.violation('false-alarm', refusal.message);
+  else if (refusal.reason === 'SVID_UNTRUSTED' && hasLostCa(world, host))
+    model.verdicts.excuse('changesAfterBackup');
   else
     model.requireAccident({ host: host.name, workload: 'remote', operation: 'renew', refusal }, 'a renewal');
 }
@@ -138,13 +146,6 @@ export const RENEWAL: Actions = {
     const retriesLater = isResponseLost && pick([false, true]);
     if (retriesLater) return false;
     const { response, refusal } = await ask(world, host, line.current, line.pendingKey);
-    // A backup from before the CA's creation does not know its first version.
-    const [oldest] = await world.versions(host, RENEWAL_CA_KEY);
-    if (refusal?.reason === 'SVID_UNTRUSTED' && oldest?.version > 1) {
-      model.verdicts.excuse('changesAfterBackup');
-      startLine(world);
-      return false;
-    }
     if (refusal) checkRefusal(world, host, refusal);
     else await install(world, host, line, response.certificate);
     return refusal === undefined;

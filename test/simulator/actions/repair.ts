@@ -158,8 +158,10 @@ async function waitUntil(world: World, untilMs: number): Promise<void> {
 async function followLateRemedies(world: World): Promise<Alarm[]> {
   for (const ms of [MINUTE, MINUTE]) await world.pass(ms);
   const remaining = await followRemedies(world);
-  const { answer } = await world.command(world.deployment.hosts[0], 'keys unknown');
-  if (remaining.length === 0 && answer?.objects.length > 0) {
+  const [host] = world.deployment.hosts;
+  const { answer } = await world.command(host, 'keys unknown');
+  // A key that the catalog lacks may be another broker's, and raises no alarm.
+  if (remaining.length === 0 && answer?.objects.some(({ key }) => host.versions(key).length > 0)) {
     world.model.verdicts.violation(
       'false-answer',
       'the tokens have versions of lost records, and no status says so',

@@ -138,10 +138,7 @@ export class Answer {
   checkPool(): void {
     if (this.#admitsStaleness()) return;
     const unclaimed = this.#result.answer.filter(({ state }) => state === 'unclaimed').map(({ key }) => key);
-    // After a restore, a new key can get the name of a lost one.
-    const claims = this.#model.uses.filter(
-      ({ response, lostBy }) => lostBy !== 'restore' && unclaimed.includes(response?.key),
-    );
+    const claims = this.#model.uses.filter(({ response }) => unclaimed.includes(response?.key));
     this.#checkCount(0, claims, 0);
   }
 

@@ -27,6 +27,7 @@ const EFFECTS: [RegExp, (change: Change, ...words: string[]) => void][] = [
     ({ impose }, verb, version) => impose(`${verb} ${version}`),
   ],
   [/^keys (?:resume|deactivate|compromise|destroy) (\S+)/, ({ lift }, version) => lift(`suspend ${version}`)],
+  [/^keys resume (\S+)/, ({ model }, version) => model.holds.resumed(version)],
   [/^keys (?:resume|compromise) (\S+)/, ({ lift }, version) => lift(`destroy ${version}`)],
   [/^keys compromise (\S+) --still-decrypt/, reportTheft],
   [/^keys unknown.* --adopt/, doubtStillDecrypt],

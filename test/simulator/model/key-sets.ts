@@ -5,7 +5,7 @@ import { hasSucceeded } from './outcome.ts';
 
 /** @param branchedAt the `order` of the last restore or revert, which may have lost the versions of earlier JWTs */
 export function checkKeySet(model: Model, host: string, kids: readonly string[], branchedAt: number): void {
-  const { restrictions, situation, verdicts } = model;
+  const { holds, restrictions, situation, verdicts } = model;
   const signed = model.uses.filter((use) => use.operation === 'sign-jwt' && hasSucceeded(use));
   for (const { key, response, order } of signed) {
     const [header, claims] = response.jwt.split('.', 2).map(decode);
@@ -21,6 +21,8 @@ export function checkKeySet(model: Model, host: string, kids: readonly string[],
     if (claims.exp * 1000 <= model.now()) continue;
     const text = `${host} omits ${version} from its key set, but a JWT needs it`;
     if (order <= branchedAt) verdicts.excuse('changesAfterBackup');
+    else if (situation.has('recovery') && (holds.mayHold(key) || situation.hasHsmTrouble))
+      verdicts.excuse('heldByRestore');
     else if (situation.withoutDatabaseSince(host) !== undefined) verdicts.excuse('databaseOutage');
     else verdicts.violation('data-unreadable', text);
   }

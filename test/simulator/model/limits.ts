@@ -15,6 +15,8 @@ export const LIMITS = {
   countedDenials: 'concepts/audit-log.md#denial-floods',
   /** A restore loses the restrictions, policies, imports and pool keys that are newer than the backup, and prints its date. */
   changesAfterBackup: 'reference/recovery.md#state-after-a-restore',
+  /** A restore holds a key whose HSMs have a newer version, or have not been searched for one. */
+  heldByRestore: 'reference/recovery.md#held-keys',
   /** Without a majority of correct clocks to compare with, a broker believes its machine's. */
   wrongClock: 'runbooks/wrong-clock.md#impact',
   /** Time that a broker did not see pass delays the next period of a calendar limit. */

@@ -4,6 +4,7 @@ import { Approvals } from './approvals.ts';
 import { Clocks } from './clocks.ts';
 import { checkEntry } from './entries.ts';
 import { Holdings } from './holdings.ts';
+import { Holds } from './holds.ts';
 import type { Limit } from './limits.ts';
 import { hasSucceeded, type Loss, type Use } from './outcome.ts';
 import { accidentBehind, type Refused } from './refusals.ts';
@@ -33,6 +34,7 @@ export class Model {
   readonly situation = new Situation(() => this.now());
   readonly holdings = new Holdings(this);
   readonly restrictions = new Restrictions(this.verdicts);
+  readonly holds = new Holds(this.verdicts);
   readonly retries = new Retries(this);
   readonly spends = new Spends(this);
   readonly approvals = new Approvals(this);
@@ -55,6 +57,7 @@ export class Model {
     this.uses.push(use);
     this.holdings.check(use);
     this.restrictions.check(use);
+    this.holds.check(use);
     this.spends.check(use);
     this.retries.check(use);
     if (hasSucceeded(use)) this.#checkSuccess(use);

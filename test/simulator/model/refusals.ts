@@ -105,6 +105,21 @@ const EXPLANATIONS: readonly Explanation[] = [
       situation.has('recovery') && workload in QUORUMS && refusal.message.includes('approvals are stopped'),
   },
   {
+    limit: 'heldByRestore',
+    reasons: ['KEY_UNUSABLE'],
+    applies: ({ situation, holds }, { key, operation, refusal }) =>
+      situation.has('recovery') &&
+      holds.mayHold(key) &&
+      operation !== 'decrypt' &&
+      refusal.message.includes('is held'),
+  },
+  {
+    limit: 'heldByRestore',
+    reasons: ['TOKEN_UNREACHABLE'],
+    applies: ({ situation }, { operation, refusal }) =>
+      situation.hasHsmTrouble && operation !== 'decrypt' && refusal.message.includes('since the restore'),
+  },
+  {
     // The state may select a version that was destroyed after the backup.
     limit: 'changesAfterBackup',
     reasons: ['KEY_UNUSABLE'],

@@ -5,6 +5,7 @@ import { profileOf } from '../../../../hsm-adapters/profiles/token-profile.ts';
 import { recordedExcess } from '../../../../hsm-adapters/usages.ts';
 import type { Destructions } from '../../../keys/destruction/destructions.ts';
 import { type KeyVersion, publishKey } from '../../../keys/key-catalog.ts';
+import { isHoldable, shownState } from '../../../keys/key-hold.ts';
 import { isPublished } from '../../../keys/key-state.ts';
 import type { MinDecryptVersions } from '../../../keys/lifecycle/min-decrypt-versions.ts';
 import { distinctPublicKeys } from '../../../keys/public-keys.ts';
@@ -56,7 +57,7 @@ export async function describeVersion(
     version: version.version,
     purpose: version.purpose,
     algorithms: version.algorithms,
-    state: services.freezes.isFrozen('key', version.name) ? `${version.state}, frozen` : version.state,
+    state: stateText(version, services),
     createdAt: version.createdAt,
     provenance: version.provenance,
     // The catalog stores serials, but operators know tokens by name.
@@ -96,11 +97,20 @@ export async function describeVersion(
       };
     }),
     publicKeys: publicKeys.length,
-    publishedAt: isPublished(version) ? services.publishedAt(version.name) : '',
+    publishedAt: isPublished({ ...version, state: shownState(version) })
+      ? services.publishedAt(version.name)
+      : '',
     destroyAt: destruction?.at ?? '',
     destroyPostponed: destruction?.postponed ?? '',
     destroyHeld: destroyAt.get(version.id)?.problem ?? '',
   };
+}
+
+function stateText({ name, state, hold }: KeyVersion, { freezes }: KeyDescriptionServices): string {
+  const parts: string[] = [state];
+  if (hold === 'superseded' && isHoldable(state)) parts.push('held');
+  if (freezes.isFrozen('key', name)) parts.push('frozen');
+  return parts.join(', ');
 }
 
 /** Returns the PEM and key id. Both are empty without `spki`, which means the version has no public key or several. */

@@ -45,19 +45,20 @@ export function serveUnknownVersions(
   serve('Admin', 'ListUnknownVersions', async (request, permission) => {
     const { keys, withDismissed } = request;
     for (const key of keys) requireKeyName(key);
-    const { objects, unsearched } = await unknown.versions.search(keys, { withDismissed });
-    await auditRead(permission, { found: objects.length, unsearched: unsearched.length });
-    return {
-      objects: objects.map((object) => ({
-        key: object.key,
-        version: object.version,
-        token: object.token.name,
-        tokenSerial: object.tokenSerial,
-        ckaId: object.ckaId,
-        dismissed: unknown.dismissals.has(object),
-      })),
-      unsearched,
-    };
+    const { objects, ofOtherKeys, unsearched } = await unknown.versions.search(keys, { withDismissed });
+    await auditRead(permission, {
+      found: objects.length + ofOtherKeys.length,
+      unsearched: unsearched.length,
+    });
+    const describe = (object: UnknownObject) => ({
+      key: object.key,
+      version: object.version,
+      token: object.token.name,
+      tokenSerial: object.tokenSerial,
+      ckaId: object.ckaId,
+      dismissed: unknown.dismissals.has(object),
+    });
+    return { objects: objects.map(describe), ofOtherKeys: ofOtherKeys.map(describe), unsearched };
   });
 
   serve('Admin', 'DismissUnknownVersions', async (request, permission) => {

@@ -50,7 +50,7 @@ const STATE_COMMANDS: Readonly<Record<string, StateCommand>> = {
   resume: {
     method: 'ResumeKeyVersion',
     description:
-      'Resume a suspended or rolled-back key version, or cancel its retirement or scheduled destruction. A version that was deactivated stays so.',
+      'Resume a suspended, held or rolled-back key version, or cancel its retirement or scheduled destruction. A version that was deactivated stays so.',
     example: `payments/jwt@2 --reason 'ticket 4711: nothing found'`,
     outcome: resumedText,
     stillDecrypt: 'allow a compromised version to decrypt its existing ciphertexts, and nothing else',

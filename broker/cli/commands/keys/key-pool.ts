@@ -123,10 +123,13 @@ async function fill(
     if (state === 'unclaimed' && suitable.has(key)) unused++;
   }
   const created: string[] = [];
-  for (; unused < size; unused++) {
+  while (unused < size) {
     await onKey(`${unused + 1} of ${size}`);
     const key = poolKeyName({ pool, type, number: ++number });
-    const result = await createKeyIfAbsent(client, { key, purpose: 'sign', algorithms, modulusBits, tokens });
+    const request = { key, purpose: 'sign', algorithms, modulusBits, tokens };
+    const result = await createKeyIfAbsent(client, request).catch(unlessNameOnTokens);
+    if (result === undefined) continue;
+    unused++;
     if (result.versions.some(({ publicKeys }) => publicKeys > 1)) {
       throw new CliError(EXIT.failed, `${key} is a different key on each token, so it cannot be claimed`, {
         advice: 'select one token with --token, or use an algorithm that the tokens can replicate',
@@ -135,6 +138,12 @@ async function fill(
     if (result.created) created.push(key);
   }
   return { unused, created };
+}
+
+/** A key that a restore has lost keeps its name. @throws any other error */
+function unlessNameOnTokens(error: unknown): undefined {
+  if (Object(error).metadata?.['name_on_tokens'] === undefined) throw error;
+  return undefined;
 }
 
 function addList(parent: Command, context: CliContext): void {

@@ -43,6 +43,15 @@ it("splits many versions into requests, keeps each one's replicas together, and 
   expect(sizes).toEqual([39, 6]);
 });
 
+it('lists a key that the catalog lacks, and neither adopts nor dismisses it without its name', async () => {
+  shell.answers('ListUnknownVersions', { ofOtherKeys: replicas(1, 'app/lost') });
+  for (const words of [[], ['--json'], ADOPT, ['--dismiss', '--reason', 'foreign']]) {
+    const out = expect.stringContaining('app/lost');
+    expect(await run(...words)).toMatchObject({ code: 0, out });
+  }
+  expect(sizes).toEqual([]);
+});
+
 it('exits 1 if a version is refused or the selection matches nothing', async () => {
   shell.answers('ListUnknownVersions', { objects: replicas(2) });
   shell.answers('AdoptUnknownVersions', { refused: [{ version: 2, why: 'extractable' }] });

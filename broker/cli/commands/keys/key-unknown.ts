@@ -46,8 +46,8 @@ interface Result {
 export function addKeyUnknown(keys: Command, context: CliContext): void {
   commandsOf(keys, context)('unknown', {
     description:
-      'List, adopt or dismiss key versions that only the tokens have. They appear after a reverted snapshot or a restore. Adopted versions keep their numbers and replicas, and only decrypt and verify. Both changes need the approvals of an import. Exits 5 if a token could not be searched. For operators.',
-    arguments: { '[key...]': 'keys or versions, such as payments/data@2 (default: all keys in the catalog)' },
+      'List, adopt or dismiss key versions that only the tokens have. They appear after a reverted snapshot or a restore. A key that the catalog lacks is adopted or dismissed only by name. Adopted versions keep their numbers and replicas, and only decrypt and verify. Both changes need the approvals of an import. Exits 5 if a token could not be searched. For operators.',
+    arguments: { '[key...]': 'keys or versions, such as payments/data@2 (default: all keys)' },
     options: OPTIONS,
     examples: ["lastmile keys unknown payments/data --adopt --reason 'snapshot reverted, INC-81'"],
     connection: CONTROL,
@@ -69,8 +69,12 @@ export function addKeyUnknown(keys: Command, context: CliContext): void {
       const outcomes = await adopt(client, listing.objects, input);
       return { listing, outcomes, refused: outcomes.changed.flatMap(({ refused = [] }) => refused).length };
     },
-    json: ({ listing, outcomes }) => outcomes?.all ?? listing,
-    text: ({ listing, outcomes }) => (outcomes && listing.objects.length > 0 ? '' : listingText(listing)),
+    json: ({ listing: { objects, ofOtherKeys, unsearched }, outcomes }) =>
+      outcomes?.all ?? { objects: [...objects, ...ofOtherKeys], unsearched },
+    text({ listing, outcomes }) {
+      const isChanged = outcomes !== undefined && listing.objects.length > 0;
+      return `${isChanged ? '' : listingText(listing)}${otherKeysText(listing.ofOtherKeys)}`;
+    },
     verdict({ listing, outcomes, refused = 0 }) {
       if (outcomes) EACH_OUTCOME.verdict(outcomes);
       if (refused > 0) throw new CliError(EXIT.failed, `${refused} of the versions could not be adopted`);
@@ -85,18 +89,22 @@ async function list(client: ControlClient, names: readonly string[], flags: Unkn
     keys: [...new Set(wanted.map(({ key }) => key))],
     withDismissed: flags.withDismissed === true,
   };
-  const { objects, unsearched } = await asOperator(() => client.admin('ListUnknownVersions', request));
-  const selected = objects.filter(({ key, version, token, ckaId }) => {
+  const { objects, ofOtherKeys, unsearched } = await asOperator(() =>
+    client.admin('ListUnknownVersions', request),
+  );
+  const isSelected = ({ key, version, token, ckaId }: Objects[number]): boolean => {
     // The broker also lists what it saw earlier on a token that it cannot read now.
     if (flags.adopt && unsearched.some((gap) => gap.token === token)) return false;
     if (flags.token !== undefined && token !== flags.token) return false;
     if (flags.ckaId !== undefined && ckaId !== flags.ckaId.toLowerCase()) return false;
     if (wanted.length === 0) return true;
     return wanted.some((one) => one.key === key && (one.version === 0 || one.version === version));
-  });
-  if (selected.length === 0 && objects.length > 0 && unsearched.length === 0)
+  };
+  const selected = { objects: objects.filter(isSelected), ofOtherKeys: ofOtherKeys.filter(isSelected) };
+  const isNoneSelected = selected.objects.length + selected.ofOtherKeys.length === 0;
+  if (isNoneSelected && objects.length > 0 && unsearched.length === 0)
     throw new CliError(EXIT.failed, 'there are unknown objects, but none with that version, token or CKA_ID');
-  return { objects: selected, unsearched };
+  return { ...selected, unsearched };
 }
 
 function requireComplete({ unsearched }: Listing, advice: string): void {
@@ -105,17 +113,28 @@ function requireComplete({ unsearched }: Listing, advice: string): void {
   throw new CliError(EXIT.incomplete, `the search is incomplete (${printable(gaps)})`, { advice });
 }
 
-function listingText({ objects, unsearched }: Listing): string {
-  if (objects.length === 0 && unsearched.length > 0) return 'Nothing was found on the searched tokens.\n';
-  if (objects.length === 0)
-    return 'No unknown versions. A key that the catalog lacks is searched only if you name it.\n';
+function listingText({ objects, ofOtherKeys, unsearched }: Listing): string {
+  if (objects.length > 0) {
+    return `${objectTable(objects)}\nA label proves nothing. Check where these came from before --adopt or --dismiss: docs/runbooks/snapshot-reverted.md\n`;
+  }
+  if (ofOtherKeys.length > 0) return '';
+  return unsearched.length > 0 ? 'Nothing was found on the searched tokens.\n' : 'No unknown versions.\n';
+}
+
+function otherKeysText(objects: Objects): string {
+  if (objects.length === 0) return '';
+  const adopt = lastmile`keys unknown KEY --adopt --reason '…'`;
+  return `The catalog lacks these keys. They are newer than its data, or another broker's:\n${objectTable(objects)}\nAdopt each of your own by its full name, which a token may have shortened: ${adopt}\n`;
+}
+
+function objectTable(objects: Objects): string {
   const rows = objects.map(({ key, version, token, ckaId, dismissed }) => [
     key,
     version,
     token,
     dismissed ? `${ckaId} (dismissed)` : ckaId,
   ]);
-  return `${table(['KEY', 'VERSION', 'TOKEN', 'CKA_ID'], rows)}\nA label proves nothing. Check where these came from before --adopt or --dismiss: docs/runbooks/snapshot-reverted.md\n`;
+  return table(['KEY', 'VERSION', 'TOKEN', 'CKA_ID'], rows);
 }
 
 /** Packs each key's groups into as few requests as possible, because each request may need an approval. */

@@ -184,8 +184,8 @@ export const TOKEN_ALARMS = {
   'key-versions-unknown': {
     severity: 'critical',
     about: 'keys',
-    cause: 'The tokens have key versions that the catalog lacks.',
-    ends: 'An operator adopts or dismisses each version.',
+    cause: 'The tokens have key versions that the catalog lacks. After a restore, a newer one holds its key.',
+    ends: 'An operator adopts or dismisses each version, and resumes each held one or marks it compromised.',
     isCompromise: true,
   },
   'replica-failing': {

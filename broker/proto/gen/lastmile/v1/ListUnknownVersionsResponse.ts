@@ -6,9 +6,11 @@ import type { UnsearchedToken as _lastmile_v1_UnsearchedToken, UnsearchedToken__
 export interface ListUnknownVersionsResponse {
   'objects'?: (_lastmile_v1_UnknownObject)[];
   'unsearched'?: (_lastmile_v1_UnsearchedToken)[];
+  'ofOtherKeys'?: (_lastmile_v1_UnknownObject)[];
 }
 
 export interface ListUnknownVersionsResponse__Output {
   'objects': (_lastmile_v1_UnknownObject__Output)[];
   'unsearched': (_lastmile_v1_UnsearchedToken__Output)[];
+  'ofOtherKeys': (_lastmile_v1_UnknownObject__Output)[];
 }
