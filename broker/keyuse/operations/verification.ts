@@ -1,6 +1,12 @@
 /** Verifies signatures in the broker with the public key. No token is used, and only refusals are audited. */
 
-import type { SignatureAlgorithm } from '../../../hsm-adapters/algorithms.ts';
+import {
+  type Algorithm,
+  CURVE_FACTS,
+  type KeySpec,
+  ML_DSA_FACTS,
+  type SignatureAlgorithm,
+} from '../../../hsm-adapters/algorithms.ts';
 import type { SignatureVerifier } from '../../common/crypto/signature-verifier.ts';
 import { VerifierError } from '../../common/crypto/verifier-error.ts';
 import type { Caller } from '../../identity/caller.ts';
@@ -17,6 +23,9 @@ import { VerificationQuota } from './verification-quota.ts';
 
 /** The longest supported signature, ML-DSA-87, has 4627 bytes. */
 const MAX_SIGNATURE_BYTES = 5120;
+const ED25519_SIGNATURE_BYTES = 64;
+/** DER adds up to this much to r‖s, and saves as much only with a negligible probability. */
+const DER_OVERHEAD_BYTES = 9;
 
 interface VerifyRequest extends SignRequest {
   readonly signature: Uint8Array;
@@ -35,6 +44,7 @@ export class Verification {
   verify(caller: Caller, call: Call, request: VerifyRequest): Promise<Verdict> {
     const parts = this.#parts;
     const { content } = request;
+    const inputs = new Map<Algorithm, Uint8Array>();
     return parts.useKey(caller, call, {
       intent: {
         operation: 'verify',
@@ -45,18 +55,25 @@ export class Verification {
       },
       problem: () => signatureProblem(request) ?? signedContentProblem(parts, caller, request),
       assertFits: (permitted) => assertContentFits(parts, permitted, request),
-      isValid: (permitted) => this.#isValid(permitted, request),
+      hasSizeOf: ({ spec }) => isSignatureSize(request.signature.length, spec),
+      isValid: (permitted) => this.#isValid(permitted, request, inputs),
     });
   }
 
-  async #isValid(use: KeyPermitted, request: VerifyRequest): Promise<boolean> {
+  /** @param inputs keeps the message's digests, so that a search does not hash it again for each version */
+  async #isValid(
+    use: KeyPermitted,
+    request: VerifyRequest,
+    inputs: Map<Algorithm, Uint8Array>,
+  ): Promise<boolean> {
     const { version, jose } = use;
     const content = validated(request.content);
     const { curve } = FACTS[jose];
     const signature =
       request.der && curve !== undefined ? ecdsaFromDer(request.signature, curve.bytes) : request.signature;
     if (signature === undefined) return false;
-    const query = verifierInput(jose, signingInput(content, jose));
+    const input = inputs.getOrInsertComputed(jose, () => signingInput(content, jose));
+    const query = verifierInput(jose, input);
     const algorithm = jose as SignatureAlgorithm;
     const leave = this.#quota.admit(use, query.data.length);
     try {
@@ -70,6 +87,21 @@ export class Verification {
     } finally {
       leave();
     }
+  }
+}
+
+function isSignatureSize(bytes: number, spec: KeySpec): boolean {
+  switch (spec.type) {
+    case 'ec':
+      return Math.abs(bytes - 2 * CURVE_FACTS[spec.curve].bytes) <= DER_OVERHEAD_BYTES;
+    case 'ed25519':
+      return bytes === ED25519_SIGNATURE_BYTES;
+    case 'ml-dsa':
+      return bytes === ML_DSA_FACTS[spec.set].signatureBytes;
+    case 'rsa':
+      return bytes === Math.ceil(spec.modulusBits / 8);
+    default:
+      return false;
   }
 }
 

@@ -62,10 +62,16 @@ export interface TokenVerification extends OperationRequest {
   readonly compute: (permitted: KeyPermitted) => MacWork;
 }
 
-/** The broker checks the input with one version's public key after another. Only refusals are audited. */
-export interface PublicVerification extends OperationRequest {
-  /** @throws Refused with REQUEST_INVALID if the version's algorithm cannot have produced the input */
+/** Compares a request to verify a signature with one key version. */
+export interface SignatureFit {
+  /** @throws Refused with REQUEST_INVALID if the version's algorithm cannot take the content or the format */
   readonly assertFits: (permitted: KeyPermitted) => void;
+  /** True if the signature is as long as those of the version. */
+  readonly hasSizeOf: (version: KeyPermitted['version']) => boolean;
+}
+
+/** The broker checks the input with one version's public key after another. Only refusals are audited. */
+export interface PublicVerification extends OperationRequest, SignatureFit {
   readonly isValid: (permitted: KeyPermitted) => Promise<boolean>;
 }
 

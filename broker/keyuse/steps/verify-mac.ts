@@ -38,7 +38,7 @@ export async function verifyOnToken(
   { mac, compute }: TokenVerification,
 ): Promise<Verdict & CompletedUse> {
   const search = new VersionSearch(parts, use);
-  const first = search.first();
+  const first = await search.first();
   const connection = use.caller.over ?? use.caller;
   const missed = MISSED_VERSIONS.get(connection);
   const firstWork = { ...compute(first), laterVersion: missed?.name === use.key ? missed : undefined };

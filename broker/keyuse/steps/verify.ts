@@ -13,18 +13,18 @@ import { VersionSearch } from './version-search.ts';
 export async function verifyInBroker(
   parts: StepParts,
   use: Use,
-  { assertFits, isValid }: PublicVerification,
+  verification: PublicVerification,
 ): Promise<Verdict> {
   const { caller, call, key } = use;
-  const search = new VersionSearch(parts, use, assertFits);
-  const reserved = await reserveWithoutToken(parts, search.first(), use);
+  const search = new VersionSearch(parts, use, verification);
+  const reserved = await reserveWithoutToken(parts, await search.first(), use);
   const { permitted: first, reservation } = reserved;
   // This use has no audit entry, so its charges are recorded here.
   await reservation.settle('yes');
   parts.enforcer.counted(reservation, { identity: caller.identity, key });
   const matches = async (next: Reserved<KeyPermitted>): Promise<boolean> => {
     assertStillPermitted(parts, next);
-    if (!(await isValid(next.permitted))) return false;
+    if (!(await verification.isValid(next.permitted))) return false;
     // The verifier has a queue.
     assertStillPermitted(parts, next);
     return true;

@@ -176,14 +176,6 @@ describe.each([
     expect(await check(old)).toMatchObject(verdict(false, 2, true));
   });
 
-  it('verifies as the eighth try, and is left untried as the ninth', async () => {
-    for (let n = 0; n < 6; n++) await rotate();
-    expect(await check(old)).toMatchObject(verdict(true, 1));
-    expect(await check(Buffer.alloc(old.length, 1))).toMatchObject(verdict(false, 8));
-    await rotate();
-    expect(await check(old)).toMatchObject(verdict(false, 9, true));
-  });
-
   it('is not repeated from the response cache once its version is suspended', async () => {
     const request = { requestId: Buffer.alloc(16, 1) };
     const caller = callerOf();
@@ -192,6 +184,40 @@ describe.each([
     expect(await once()).toMatchObject(verdict(true, 1));
     await bring(1, 'suspended');
     expect(await failureOf(once())).toMatchObject({ reason: 'KEY_UNUSABLE' });
+  });
+});
+
+describe('a key with many versions', () => {
+  const rotateTimes = async (count: number) => {
+    for (let n = 0; n < count; n++) await rotate();
+  };
+
+  it('verifies a MAC as the eighth try, and leaves it untried as the ninth', async () => {
+    await fixture.create(KEY, 'HS256');
+    const old = await MAC.make();
+    await rotateTimes(7);
+    expect(await MAC.check(old)).toMatchObject(verdict(true, 1));
+    expect(await MAC.check(Buffer.alloc(old.length, 1))).toMatchObject(verdict(false, 8));
+    await rotate();
+    expect(await MAC.check(old)).toMatchObject(verdict(false, 9, true));
+  });
+
+  it('tries every version for a signature, and lets other work run meanwhile', async () => {
+    await fixture.create(KEY, 'ES256');
+    const old = await SIGNATURE.make();
+    await rotateTimes(40);
+    expect(await SIGNATURE.check(old)).toMatchObject(verdict(true, 1));
+    expect(await SIGNATURE.check(Buffer.alloc(64, 1))).toMatchObject(verdict(false, 41));
+    // Neither malformed DER nor a denied version waits for the verifier's thread.
+    for (const terms of ['', 'when: "request.version == 0"']) {
+      allow(terms);
+      const decide = vi.spyOn(fixture.policy, 'decide');
+      const call = callFor();
+      const checking = SIGNATURE.check(Buffer.alloc(70, 1), { der: true }, call);
+      setImmediate(() => call.cancel());
+      expect(await failureOf(checking)).toMatchObject({ reason: 'CANCELLED' });
+      expect(decide.mock.calls.length).toBeLessThan(36);
+    }
   });
 });
 
@@ -256,11 +282,23 @@ describe('a signature without an algorithm', () => {
     expect(await SIGNATURE.check(old, digest(32))).toMatchObject(verdict(true, 1));
   });
 
-  it('is refused while the active version has several algorithms, and skips an older one that has', async () => {
+  it.each([false, true])('is left untried if its version takes another digest (DER: %s)', async (der) => {
+    await fixture.create(KEY, 'ES256');
+    const old = await SIGNATURE.make({ der });
+    await rotate('ES384');
+    const newer = await SIGNATURE.make({ der });
+    expect(await SIGNATURE.check(old, { ...digest(48), der })).toMatchObject(verdict(false, 2, true));
+    expect(await SIGNATURE.check(newer, { ...digest(32), der })).toMatchObject(verdict(false, 1, true));
+    expect(await SIGNATURE.check(old, { ...digest(32), der })).toMatchObject(verdict(false, 1));
+    expect(await SIGNATURE.check(newer, { ...digest(48), der })).toMatchObject(verdict(false, 2));
+  });
+
+  it('is refused while the active version has several algorithms, and is tried with each of an older one', async () => {
     await fixture.create(KEY, ['RS256', 'PS256']);
     const old = await SIGNATURE.make({ algorithm: 'PS256' });
     await rotate('ES256');
-    expect(await SIGNATURE.check(old)).toMatchObject(verdict(false, 2, true));
+    expect(await SIGNATURE.check(old)).toMatchObject(verdict(true, 1));
+    expect(await SIGNATURE.check(Buffer.alloc(old.length, 1))).toMatchObject(verdict(false, 2));
     await bring(1, 'active');
     await bring(2, 'deactivated');
     expect(await failureOf(SIGNATURE.check(old))).toMatchObject({ reason: 'REQUEST_INVALID' });

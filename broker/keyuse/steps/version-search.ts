@@ -1,5 +1,6 @@
 /** Chooses the key versions that `verify` and `verify-mac` try, so that their input stays valid after a rotation. */
 
+import { setImmediate } from 'node:timers/promises';
 import { canonicalAlgorithmName } from '../../../hsm-adapters/algorithms.ts';
 import type { Decision } from '../../../policy/decision.ts';
 import type { KeyVersion } from '../../keys/key-catalog.ts';
@@ -7,33 +8,42 @@ import { DryRunReservation } from '../enforcement/dry-run-reservation.ts';
 import { EmptyReservation, freeReservation, type UseReservation } from '../enforcement/reservation.ts';
 import { allowanceDigest } from '../idempotency/retry-state.ts';
 import { type KeyPermitted, Refused, type Reserved, type Use } from '../use.ts';
-import type { Verdict } from './operation.ts';
+import type { SignatureFit, Verdict } from './operation.ts';
 import type { StepParts } from './parts.ts';
 import { permit } from './permit.ts';
 
-const MAX_TRIES = 8;
+/** A try of a MAC is a token call. One of a signature costs the token nothing, so only the deadline limits those. */
+const MAX_MAC_TRIES = 8;
+/** Skipping a version waits for nothing, so a long run of them would hold the event loop. */
+const CANDIDATES_PER_TURN = 16;
+
+interface Candidate {
+  readonly version: number;
+  readonly algorithm: string;
+}
 
 /** Each version after the default one is permitted as if the caller had named it. */
 export class VersionSearch {
   tries = 1;
   readonly #parts: StepParts;
   readonly #use: Use;
-  readonly #assertFits: (permitted: KeyPermitted) => void;
+  readonly #signature: SignatureFit | undefined;
   #default: KeyVersion | undefined;
   /** Newest first. One iterator, so that `findLater` continues where `first` stopped. */
-  readonly #others: Iterator<KeyVersion, undefined>;
+  readonly #others: Iterator<Candidate, undefined>;
+  #candidates = 0;
   #hasUntried = false;
 
-  /** `assertFits` throws Refused with REQUEST_INVALID if the version's algorithm cannot have produced the input. */
-  constructor(parts: StepParts, use: Use, assertFits: (permitted: KeyPermitted) => void = () => undefined) {
+  /** @param signature is undefined for a MAC */
+  constructor(parts: StepParts, use: Use, signature?: SignatureFit) {
     this.#parts = parts;
     this.#use = use;
-    this.#assertFits = assertFits;
+    this.#signature = signature;
     this.#others = this.#otherVersions();
   }
 
   /** Permits the named or default version. If its algorithm rules it out, permits the next one. @throws Refused */
-  first(): KeyPermitted {
+  async first(): Promise<KeyPermitted> {
     const { call, key, algorithm, decisionInputs } = this.#use;
     try {
       const permitted = this.#permit(this.#use, call.request?.boundVersion ?? decisionInputs.version);
@@ -42,8 +52,9 @@ export class VersionSearch {
     } catch (error) {
       if (!(error instanceof Refused) || error.failure.reason !== 'REQUEST_INVALID') throw error;
       this.#default = this.#parts.catalog.find(key, 0, canonicalAlgorithmName(algorithm));
-      if (!this.#cannotMatch(error, this.#default)) throw error;
-      const other = this.#next();
+      // The caller must choose among the default version's algorithms, as it does to sign.
+      if (algorithm === '' && this.#default?.algorithms.length !== 1) throw error;
+      const other = await this.#next();
       if (other === undefined) throw error;
       return other;
     }
@@ -54,8 +65,8 @@ export class VersionSearch {
     charged: UseReservation,
     matches: (next: Reserved<KeyPermitted>) => Promise<boolean>,
   ): Promise<KeyPermitted | undefined> {
-    for (let permitted = this.#next(); permitted !== undefined; permitted = this.#next()) {
-      if (this.tries === MAX_TRIES) {
+    for (let permitted = await this.#next(); permitted !== undefined; permitted = await this.#next()) {
+      if (this.#signature === undefined && this.tries === MAX_MAC_TRIES) {
         this.#hasUntried = true;
         break;
       }
@@ -79,56 +90,62 @@ export class VersionSearch {
     };
   }
 
-  #next(): KeyPermitted | undefined {
-    for (let step = this.#others.next(); step.done !== true; step = this.#others.next()) {
-      const permitted = this.#permitOther(step.value);
+  async #next(): Promise<KeyPermitted | undefined> {
+    const { call } = this.#use;
+    for (;;) {
+      if (++this.#candidates % CANDIDATES_PER_TURN === 0) await setImmediate();
+      const { value: candidate } = this.#others.next();
+      if (candidate === undefined) return undefined;
+      if (call.aborted || performance.now() >= call.deadline) {
+        this.#hasUntried = true;
+        return undefined;
+      }
+      const permitted = this.#permitOther(candidate);
       if (permitted !== undefined) return permitted;
     }
-    return undefined;
   }
 
-  #permitOther(candidate: KeyVersion): KeyPermitted | undefined {
-    const { version } = candidate;
+  #permitOther({ version, algorithm }: Candidate): KeyPermitted | undefined {
+    const decisionInputs = { ...this.#use.decisionInputs, version };
     try {
-      return this.#permit(
-        { ...this.#use, decisionInputs: { ...this.#use.decisionInputs, version } },
-        version,
-      );
+      return this.#permit({ ...this.#use, algorithm, decisionInputs }, version);
     } catch (error) {
       if (!(error instanceof Refused)) throw error;
       // A caller learns nothing about a version that it may not use.
       if (error.failure.reason === 'POLICY_DENIED') return undefined;
-      if (!this.#cannotMatch(error, candidate)) this.#hasUntried = true;
+      if (error.failure.reason !== 'REQUEST_INVALID') this.#hasUntried = true;
       return undefined;
     }
   }
 
   #permit(use: Use, wanted: number): KeyPermitted {
     const permitted = permit(this.#parts, use, wanted);
-    this.#assertFits(permitted);
+    try {
+      this.#signature?.assertFits(permitted);
+    } catch (error) {
+      // This version may have made the signature, over a digest with another hash function.
+      if (this.#signature?.hasSizeOf(permitted.version)) this.#hasUntried = true;
+      throw error;
+    }
     return permitted;
   }
 
-  /** A version with several algorithms also refuses a request that names none, although it might match. */
-  #cannotMatch({ failure }: Refused, version: KeyVersion | undefined): boolean {
-    if (failure.reason !== 'REQUEST_INVALID') return false;
-    return this.#use.algorithm !== '' || version?.algorithms.length === 1;
-  }
-
   /** Reads each version's state when its turn comes, because it can change while a token works. */
-  *#otherVersions(): Generator<KeyVersion, undefined> {
+  *#otherVersions(): Generator<Candidate, undefined> {
     const { catalog } = this.#parts;
-    const { key, decisionInputs } = this.#use;
+    const { key, algorithm: named, decisionInputs } = this.#use;
     if (decisionInputs.version !== 0) return;
-    for (const { version } of catalog.versions(key).toReversed()) {
-      const current = catalog.find(key, version);
-      if (version !== this.#default?.version && isTrusted(current)) yield current;
+    for (const { version, algorithms } of catalog.versions(key).toReversed()) {
+      if (version === this.#default?.version) continue;
+      for (const algorithm of named === '' ? algorithms : [named]) {
+        if (isTrusted(catalog.find(key, version))) yield { version, algorithm };
+      }
     }
   }
 }
 
 /** Leaves out a compromised version that still decrypts: whoever stole it could forge the input. */
-function isTrusted(version: KeyVersion | undefined): version is KeyVersion {
+function isTrusted(version: KeyVersion | undefined): boolean {
   return version?.state === 'active' || version?.state === 'deactivated';
 }
 
