@@ -485,7 +485,7 @@ describe('error reports', () => {
       expect(report?.advice).not.toBe('');
       const text = formatReport(report!);
       expect(text).toMatch(new RegExp(`^error: ${reason}: what happened\\nnext: .+\\n$`));
-      expect([1, 3, 4]).toContain(report?.exitCode);
+      expect(reason === 'VERIFICATION_INCOMPLETE' ? [5] : [1, 3, 4]).toContain(report?.exitCode);
     },
   );
 

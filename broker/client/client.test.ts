@@ -148,7 +148,7 @@ describe('LastmileClient', () => {
     answers('Verify', { valid: false, version: 1 });
     await expect(
       client.verify({ key: 'k', algorithm: 'ES256', message: BYTES, signature: BYTES }),
-    ).resolves.toEqual({ valid: false, version: 1 });
+    ).rejects.toMatchObject({ reason: 'VERIFICATION_FAILED' });
     expect(seen).toMatchObject({ signature: Buffer.from(BYTES) });
   });
 
@@ -372,13 +372,13 @@ describe('arguments from JavaScript', () => {
   ])(
     '%s() sends the same bytes in its %s request whether %s is a string, Uint8Array, ArrayBuffer or DataView',
     async (call, method, field) => {
-      answers(method, { log: LOG });
+      answers(method, { log: LOG, valid: true });
       const bytes = new TextEncoder().encode(TEXT);
       const view = new DataView(Uint8Array.from([0, ...bytes, 0]).buffer, 1, bytes.length);
       for (const form of [TEXT, bytes, bytes.buffer, view]) {
         seen = {};
         await client[call](
-          { ...KEY, ...(call === 'encrypt' && { plaintext: '' }), [field]: form },
+          { key: 'k', ...(call === 'encrypt' && { plaintext: '' }), [field]: form },
           { requestId: 'order-4711-attempt-1' },
         );
         expect(seen[field]).toEqual(Buffer.from(TEXT));
@@ -427,7 +427,7 @@ describe('arguments from JavaScript', () => {
     ['publicKey', () => client.signCertificate({ ...KEY, publicKey: new Uint8Array() })],
     ['claims', () => client.signJwt({ ...KEY, claims: new Map([['sub', 'a']]) })],
     ['payload', () => client.signDsse({ ...DSSE, payload: Promise.resolve('a') })],
-    ['payload', () => client.signJws({ alg: 'ES256' }, { amount: 1n }, KEY)],
+    ['payload.amount', () => client.signJws({ alg: 'ES256' }, { amount: 1n }, { key: 'k' })],
     ['input', () => client.sign(undefined)],
     ['input', () => client.encrypt('text')],
     ['input', () => client.signJwt(undefined)],
@@ -465,17 +465,14 @@ describe('arguments from JavaScript', () => {
 
 describe('passcode recovery', () => {
   const ciphertextOf = (algorithm) => Buffer.from([...Buffer.from('LMc1'), 0, 6, algorithm, 0, 0, 0, 1, 107]);
-  const input = {
-    key: 'k',
-    secret: 'seed',
-    passcode: 'caf\u00e9',
-    record: Buffer.concat([Buffer.alloc(16), ciphertextOf(3)]),
-  };
+  const common = { key: 'k', passcode: 'caf\u00e9' };
+  const toEscrow = { ...common, secret: 'seed' };
+  const input = { ...common, record: Buffer.concat([Buffer.alloc(16), ciphertextOf(3)]) };
 
   it("`escrow` and `recover` send the passcode's scrypt hash as associated data, the same for composed and decomposed accents", async () => {
     answers('Encrypt', { ciphertext: ciphertextOf(3), version: 1, log: LOG });
     answers('Decrypt', { plaintext: BYTES, version: 1, log: LOG });
-    const { record } = await client.escrow(input);
+    const { record } = await client.escrow(toEscrow);
     const associatedData = scryptSync(input.passcode, record.subarray(0, 16), 32, {
       N: 32768,
       maxmem: 2 ** 26,
@@ -487,7 +484,7 @@ describe('passcode recovery', () => {
 
   it('`escrow` returns no record if the broker does not limit guesses for the key', async () => {
     answers('Encrypt', { ciphertext: ciphertextOf(1), version: 1, log: LOG });
-    await expect(client.escrow(input)).rejects.toThrow('set `maxDecryptions`');
+    await expect(client.escrow(toEscrow)).rejects.toThrow('set `maxDecryptions`');
   });
 
   it('`recover` retries an attempt that did not run, but not one that may have used a guess', async () => {

@@ -11,7 +11,7 @@ import { DataKeys } from './data-keys.ts';
 import { DataKeyCache } from './envelope/data-key-cache.ts';
 import { withFormatHint } from './envelope/format-hint.ts';
 import { type EscrowInput, escrowRequest, joinRecord, type RecoverInput, recoverRequest } from './escrow.ts';
-import { checkFields, type OnUnknownField } from './field-check.ts';
+import { checkFields } from './field-check.ts';
 import { callByName } from './generic-call.ts';
 import { forSubject, openTransport } from './identity/open.ts';
 import type {
@@ -93,16 +93,11 @@ import {
 } from './sealing.ts';
 import { SignStream } from './sign-stream.ts';
 import type { TrailPage, TrailQuestion } from './trail.ts';
-import {
-  checkedInteger,
-  checkedObject,
-  checkedOptions,
-  checkedPayload,
-  requireField,
-} from './transport/arguments.ts';
+import { checkedInteger, checkedObject, checkedOptions, requireField } from './transport/arguments.ts';
 import type { SvidState } from './transport/connection.ts';
 import { invalidRequest, LastmileError } from './transport/errors.ts';
 import type { EvidenceSource } from './transport/identity-options.ts';
+import { checkedPayload } from './transport/payload.ts';
 import type { CallOptions, ConnectOptions, Transport } from './transport/transport.ts';
 import {
   certificateMessage,
@@ -115,6 +110,7 @@ import {
   type SignSshCertificateInput,
   sshCertificateMessage,
 } from './typed-signing.ts';
+import { assertValid } from './verification.ts';
 
 export type { Performed } from '../proto/reasons.ts';
 export type { Bytes } from './bytes.ts';
@@ -196,7 +192,7 @@ const DEFAULT_MAX_IN_FLIGHT = 256;
  * necessary, on its first call.
  *
  * ```ts
- * await using lastmile = await connect({ profile: 'payments', strict: true });
+ * await using lastmile = await connect({ profile: 'payments' });
  * const { signature } = await lastmile.sign({ key: 'payments/jwt', message });
  * ```
  *
@@ -205,13 +201,13 @@ const DEFAULT_MAX_IN_FLIGHT = 256;
 export async function connect(
   options: ConnectOptions | ProfileOptions | InlineProfileOptions,
 ): Promise<LastmileClient> {
-  const onUnknownField = checkedOptions(options).strict ? 'refuse' : 'warn';
-  checkFields('connect', options, optionsOf('connect'), onUnknownField);
+  checkOptions('connect', options);
+  checkedOptions(options);
   const settings = { allowAesEnvelopeV3: options.allowAesEnvelopeV3 };
   const transport = await openTransport(withProfile(options));
   const cache = options.dataKeyCache ? new DataKeyCache(options.dataKeyCache) : undefined;
   const dataKeys = new DataKeys(transport, cache, settings);
-  return new LastmileClient(transport, { onUnknownField, dataKeys });
+  return new LastmileClient(transport, { dataKeys });
 }
 
 /** The members of `LastmileClient` as an interface. Depend on it, or on a `Pick` of it, to substitute the client in tests. */
@@ -221,31 +217,19 @@ export interface Lastmile extends Omit<LastmileClient, 'onBehalfOf'> {
 }
 
 interface ClientSettings {
-  readonly onUnknownField?: OnUnknownField;
   readonly dataKeys?: DataKeys;
 }
 
 /** A workload's connection. Calls retry transient failures until their deadline, and reject only with `LastmileError`. */
 export class LastmileClient implements AsyncDisposable {
   readonly #transport: Transport;
-  readonly #onUnknownField: OnUnknownField;
   readonly #dataKeys: DataKeys;
   readonly #closed = new AbortController();
 
   /** Call `connect` to create a client. */
-  constructor(transport: Transport, { onUnknownField = 'ignore', dataKeys }: ClientSettings = {}) {
+  constructor(transport: Transport, { dataKeys }: ClientSettings = {}) {
     this.#transport = transport;
-    this.#onUnknownField = onUnknownField;
     this.#dataKeys = dataKeys ?? new DataKeys(transport, undefined);
-  }
-
-  #checkCall(method: InputMethod, input: unknown, options: unknown): void {
-    checkFields(method, input, inputOf(method), this.#onUnknownField);
-    checkFields(method, options, callOptionsOf(method), this.#onUnknownField);
-  }
-
-  #checkOptions(method: OptionsMethod, options: unknown): void {
-    checkFields(method, options, optionsOf(method), this.#onUnknownField);
   }
 
   /** The SVID in use, its expiry, and the error from a failed renewal, if any. */
@@ -255,7 +239,7 @@ export class LastmileClient implements AsyncDisposable {
 
   /** Returns this client's identity as the broker sees it, and the rules that name it. */
   async identity(options: CallOptions = {}): Promise<Identity> {
-    this.#checkOptions('identity', options);
+    checkOptions('identity', options);
     return await ownIdentity(this.#transport, options);
   }
 
@@ -266,38 +250,35 @@ export class LastmileClient implements AsyncDisposable {
    * @throws LastmileError REQUEST_INVALID
    */
   onBehalfOf(subjectToken: string | EvidenceSource): LastmileClient {
-    this.#checkOptions('onBehalfOf', subjectToken);
+    checkOptions('onBehalfOf', subjectToken);
     const source: EvidenceSource =
       typeof subjectToken === 'string' ? { from: 'callback', get: () => subjectToken } : subjectToken;
     const transport = forSubject(this.#transport, source);
-    return new LastmileClient(transport, {
-      onUnknownField: this.#onUnknownField,
-      dataKeys: this.#dataKeys.forSubject(transport),
-    });
+    return new LastmileClient(transport, { dataKeys: this.#dataKeys.forSubject(transport) });
   }
 
   /** Signs a message or a digest. `algorithm` is optional if the key has only one. */
   async sign(input: SignParameters, options: CallOptions = {}): Promise<Signed> {
-    this.#checkCall('sign', input, options);
+    checkCall('sign', input, options);
     return signed(await this.#transport.unary(SIGN, signRequest(input), options));
   }
 
   /** Certifies a version's own OpenPGP key, even before activation. `signature` is the body of the signature packet. */
   async certifyOpenPgp(input: CertifyOpenPgpInput, options: CallOptions = {}): Promise<Signed> {
-    this.#checkCall('certifyOpenPgp', input, options);
+    checkCall('certifyOpenPgp', input, options);
     return signed(await certifyOpenPgp(input, (request) => this.#transport.unary(SIGN, request, options)));
   }
 
   /** Opens a stream for high-throughput signing; `end` it when done. Requests beyond `maxInFlight` (default 256) queue. */
   signStream(stream: { readonly maxInFlight?: number } = {}): SigningStream {
-    this.#checkOptions('signStream', stream);
+    checkOptions('signStream', stream);
     const inner = new SignStream(
       this.#transport,
       checkedOptions(stream).maxInFlight ?? DEFAULT_MAX_IN_FLIGHT,
     );
     return {
       sign: async (input, options = {}) => {
-        this.#checkCall('sign', input, options);
+        checkCall('sign', input, options);
         return signed(await inner.sign(signRequest(input), options));
       },
       end: () => inner.end(),
@@ -306,21 +287,23 @@ export class LastmileClient implements AsyncDisposable {
   }
 
   /**
-   * Verifies a signature. An invalid signature resolves to `valid: false` instead of rejecting. Without `version`, the
-   * broker also tries older versions.
+   * Verifies a signature. Without `version`, the broker also tries older versions.
+   * @throws LastmileError VERIFICATION_FAILED if it is not valid, or VERIFICATION_INCOMPLETE if versions stayed untried
    */
   async verify(
     input: SignParameters & Pick<VerifyInput, 'signature'>,
     options: CallOptions = {},
   ): Promise<Verified> {
-    this.#checkCall('verify', input, options);
+    checkCall('verify', input, options);
     const request: VerifyRequest = { ...signRequest(input), signature: input.signature };
-    return verified(await this.#transport.unary(VERIFY, request, options));
+    const response = await this.#transport.unary(VERIFY, request, options);
+    assertValid('signature', response);
+    return { valid: true, version: response.version };
   }
 
   /** Encrypts up to 64 KiB. For more data, use `seal`. */
   async encrypt(input: EncryptInput, options: CallOptions = {}): Promise<Encrypted> {
-    this.#checkCall('encrypt', input, options);
+    checkCall('encrypt', input, options);
     requireField(input, 'plaintext');
     const response = await this.#transport.unary(ENCRYPT, input, options);
     return {
@@ -332,7 +315,7 @@ export class LastmileClient implements AsyncDisposable {
 
   /** Decrypts a ciphertext or a wrapped data key. Every decryption failure rejects with CIPHERTEXT_REJECTED. */
   async decrypt(input: DecryptInput, options: CallOptions = {}): Promise<Decrypted> {
-    this.#checkCall('decrypt', input, options);
+    checkCall('decrypt', input, options);
     const response = await withFormatHint(
       this.#transport.unary(DECRYPT, input, options),
       input?.ciphertext,
@@ -347,7 +330,7 @@ export class LastmileClient implements AsyncDisposable {
 
   /** Re-encrypts a ciphertext under the key's active version. The plaintext never leaves the broker. */
   async reEncrypt(input: ReEncryptInput, options: CallOptions = {}): Promise<Encrypted> {
-    this.#checkCall('reEncrypt', input, options);
+    checkCall('reEncrypt', input, options);
     const response = await withFormatHint(
       this.#transport.unary(RE_ENCRYPT, input, options),
       input?.ciphertext,
@@ -365,19 +348,19 @@ export class LastmileClient implements AsyncDisposable {
    * It needs the operation `generate-data-key`, and `open` needs `decrypt`.
    */
   async seal(input: SealInput, options: CallOptions = {}): Promise<Sealed> {
-    this.#checkCall('seal', input, options);
+    checkCall('seal', input, options);
     return await new EnvelopeCall(this.#dataKeys, input, options).seal(input);
   }
 
   /** Decrypts the output of `seal`, `encrypt` or `lastmile encrypt`. A damaged one rejects with CIPHERTEXT_REJECTED. */
   async open(input: OpenInput, options: CallOptions = {}): Promise<Opened> {
-    this.#checkCall('open', input, options);
+    checkCall('open', input, options);
     return await new EnvelopeCall(this.#dataKeys, input, options).open(input);
   }
 
   /** Moves the output of `seal` or `encrypt` to the active key version. It needs `re-encrypt`, and sees no plaintext. */
   async rewrap(input: OpenInput, options: CallOptions = {}): Promise<Sealed> {
-    this.#checkCall('rewrap', input, options);
+    checkCall('rewrap', input, options);
     return await new EnvelopeCall(this.#dataKeys, input, options).rewrap(input);
   }
 
@@ -389,7 +372,7 @@ export class LastmileClient implements AsyncDisposable {
    * ```
    */
   sealStream(input: SealStreamInput, options: CallOptions = {}): AsyncGenerator<Bytes, void, undefined> {
-    this.#checkCall('sealStream', input, options);
+    checkCall('sealStream', input, options);
     return new EnvelopeCall(this.#dataKeys, input, options).sealStream(input);
   }
 
@@ -398,13 +381,13 @@ export class LastmileClient implements AsyncDisposable {
    * only after the pieces before it. Treat the output as complete only if the iteration ends without an error.
    */
   openStream(input: OpenStreamInput, options: CallOptions = {}): AsyncGenerator<Bytes, void, undefined> {
-    this.#checkCall('openStream', input, options);
+    checkCall('openStream', input, options);
     return new EnvelopeCall(this.#dataKeys, input, options).openStream(input);
   }
 
   /** Protects a secret with a passcode. Rejects with KEY_UNUSABLE unless the policy sets the key's `maxDecryptions`. */
   async escrow(input: EscrowInput, options: CallOptions = {}): Promise<Escrowed> {
-    this.#checkCall('escrow', input, options);
+    checkCall('escrow', input, options);
     const { salt, request } = await escrowRequest(input);
     const { ciphertext, version, log } = await this.encrypt(request, options);
     return { record: joinRecord(salt, ciphertext), version, log };
@@ -415,7 +398,7 @@ export class LastmileClient implements AsyncDisposable {
    * CIPHERTEXT_REJECTED and `metadata.attempts_left`, and an exhausted record with RATE_LIMITED.
    */
   async recover(input: RecoverInput, options: CallOptions = {}): Promise<Recovered> {
-    this.#checkCall('recover', input, options);
+    checkCall('recover', input, options);
     const { plaintext, version, log } = await this.#transport.unary(
       RECOVER,
       await recoverRequest(input),
@@ -426,18 +409,19 @@ export class LastmileClient implements AsyncDisposable {
 
   /** Computes an HMAC. */
   async mac(input: MacInput, options: CallOptions = {}): Promise<Mac> {
-    this.#checkCall('mac', input, options);
+    checkCall('mac', input, options);
     requireField(input, 'message');
     const response = await this.#transport.unary(MAC, input, options);
     return { mac: copiedBytes(response.mac), version: response.version, log: position(response.log) };
   }
 
-  /** Verifies an HMAC, also of an older version. A mismatch resolves to `valid: false` instead of rejecting. */
+  /** Verifies an HMAC, also of an older version. Rejects as `verify` does. */
   async verifyMac(input: VerifyMacInput, options: CallOptions = {}): Promise<VerifiedMac> {
-    this.#checkCall('verifyMac', input, options);
+    checkCall('verifyMac', input, options);
     requireField(input, 'message');
     const response = await this.#transport.unary(VERIFY_MAC, input, options);
-    return { ...verified(response), log: position(response.log) };
+    assertValid('MAC', response);
+    return { valid: true, version: response.version, log: position(response.log) };
   }
 
   /**
@@ -445,7 +429,7 @@ export class LastmileClient implements AsyncDisposable {
    * that no call of `encrypt` uses, or the wrapped key and an encrypted value can stand in for each other.
    */
   async generateDataKey(input: DataKeyInput, options: CallOptions = {}): Promise<DataKey> {
-    this.#checkCall('generateDataKey', input, options);
+    checkCall('generateDataKey', input, options);
     const response = await this.#transport.unary(GENERATE_DATA_KEY, input, options);
     return {
       plaintext: copiedBytes(response.plaintext),
@@ -460,7 +444,7 @@ export class LastmileClient implements AsyncDisposable {
     length: number,
     options: CallOptions = {},
   ): Promise<{ random: Bytes; log: LogPosition }> {
-    this.#checkOptions('generateRandom', options);
+    checkOptions('generateRandom', options);
     const { random, log } = await this.#transport.unary(GENERATE_RANDOM, { length }, options);
     return { random: copiedBytes(random), log: position(log) };
   }
@@ -470,7 +454,7 @@ export class LastmileClient implements AsyncDisposable {
    * sign. A verifier then needs `jwk` and all of `otherJwks`.
    */
   async getPublicKey(input: PublicKeyInput, options: CallOptions = {}): Promise<PublicKey> {
-    this.#checkCall('getPublicKey', input, options);
+    checkCall('getPublicKey', input, options);
     const response = await this.#transport.unary(GET_PUBLIC_KEY, input as GetPublicKeyRequest, options);
     const { nextVersion, nextJwks, activeVersions, needs, mayConfirm } = response;
     return {
@@ -487,7 +471,7 @@ export class LastmileClient implements AsyncDisposable {
 
   /** Returns every public key that a verifier should accept: those of the previous, current and next versions. */
   async getKeySet(input: KeySetInput, options: CallOptions = {}): Promise<KeySet> {
-    this.#checkCall('getKeySet', input, options);
+    checkCall('getKeySet', input, options);
     const { key, accepts, passive } = checkedObject(input, 'input');
     const request = { key, accepts, passive, withNext: true, withPrevious: true };
     const { keySet } = await this.#transport.unary(GET_PUBLIC_KEY, request as GetPublicKeyRequest, options);
@@ -497,15 +481,16 @@ export class LastmileClient implements AsyncDisposable {
   /**
    * Calls any unary method of `key_use.proto` with this client's identity, retries and errors, as in
    * `call('GenerateRandom', { length: 16 })`. Field names are in camel case, and are checked at run time.
+   * `Verify` and `VerifyMac` reject as `verify` does.
    */
   async call(method: string, request: object, options: CallOptions = {}): Promise<Record<string, unknown>> {
-    this.#checkOptions('call', options);
-    return await callByName(this.#transport, method, request, options, this.#onUnknownField);
+    checkOptions('call', options);
+    return await callByName(this.#transport, method, request, options);
   }
 
   /** Lists only the keys that this client may use. `keys` narrows the list to at most 100 names. */
   async listKeys(options: CallOptions & { readonly keys?: readonly string[] } = {}): Promise<UsableKey[]> {
-    this.#checkOptions('listKeys', options);
+    checkOptions('listKeys', options);
     const { keys: given, ...call } = checkedOptions(options);
     const { keys } = await this.#transport.unary(LIST_KEYS, { keys: (given ?? []) as string[] }, call);
     return keys.map(({ key, activeVersion, purpose, algorithms, operations, pool }) => ({
@@ -520,7 +505,7 @@ export class LastmileClient implements AsyncDisposable {
 
   /** Claims an unused key from a pool. Only this workload can then sign with it. An empty pool gives KEY_UNUSABLE. */
   async claimKey(input: ClaimKeyInput, options: CallOptions = {}): Promise<ClaimedKey> {
-    this.#checkCall('claimKey', input, options);
+    checkCall('claimKey', input, options);
     const { pool, algorithm, rsaBits = 0, id = new Uint8Array(), label = new Uint8Array() } = input;
     const request = { pool, algorithm, rsaBits, id, label };
     const { key, version, log } = await this.#transport.unary(CLAIM_KEY, request, options);
@@ -529,7 +514,7 @@ export class LastmileClient implements AsyncDisposable {
 
   /** Gives up a key that this workload has claimed. It never signs again, and nobody else gets it. Idempotent. */
   async releaseKey(input: { readonly key: string }, options: CallOptions = {}): Promise<void> {
-    this.#checkCall('releaseKey', input, options);
+    checkCall('releaseKey', input, options);
     await this.#transport.unary(CLAIM_KEY, { release: input.key }, options);
   }
 
@@ -546,7 +531,7 @@ export class LastmileClient implements AsyncDisposable {
    * @throws LastmileError if the first request fails, or later on an error that is not transient
    */
   watchKeys(watch: WatchOptions = {}): AsyncGenerator<WatchedKeys, void, undefined> {
-    this.#checkOptions('watchKeys', watch);
+    checkOptions('watchKeys', watch);
     const { signal, ...options } = checkedOptions(watch);
     const closed = this.#closed.signal;
     const stopped = signal ? AbortSignal.any([closed, signal]) : closed;
@@ -561,19 +546,19 @@ export class LastmileClient implements AsyncDisposable {
     input: { readonly key: string; readonly version: number },
     options: CallOptions = {},
   ): Promise<void> {
-    this.#checkCall('confirmKeyVersion', input, options);
+    checkCall('confirmKeyVersion', input, options);
     await this.#transport.unary(CONFIRM_KEY_VERSION, input, options);
   }
 
   /** Lists this workload's open and approved approval requests, except those that are bound to another run. */
   async listApprovals(options: CallOptions = {}): Promise<OwnApproval[]> {
-    this.#checkOptions('listApprovals', options);
+    checkOptions('listApprovals', options);
     return await listApprovals(this.#transport, options);
   }
 
   /** Withdraws one of this workload's approval requests. One that is already closed keeps its `state`. */
   async withdrawApproval(id: string, options: CallOptions = {}): Promise<OwnApproval> {
-    this.#checkOptions('withdrawApproval', options);
+    checkOptions('withdrawApproval', options);
     return await withdrawApproval(this.#transport, id, options);
   }
 
@@ -582,13 +567,13 @@ export class LastmileClient implements AsyncDisposable {
    * their ids. Call it before `close` when the job is cancelled, and not after a normal end.
    */
   async withdrawOpenedApprovals(options: CallOptions = {}): Promise<string[]> {
-    this.#checkOptions('withdrawOpenedApprovals', options);
+    checkOptions('withdrawOpenedApprovals', options);
     return await withdrawOpenedApprovals(this.#transport, options);
   }
 
   /** Returns an inclusion proof for one of the caller's own audit entries, given `log.leafIndex` from its result. */
   async getReceipt(leafIndex: number, options: CallOptions = {}): Promise<Receipt> {
-    this.#checkOptions('getReceipt', options);
+    checkOptions('getReceipt', options);
     // Validate it here, because the broker would read a missing value as entry 0.
     const request = { leafIndex: checkedInteger(leafIndex, 'leafIndex', Number.MAX_SAFE_INTEGER) };
     const { receipt, entry, leafHash } = await this.#transport.unary(GET_RECEIPT, request, options);
@@ -597,24 +582,20 @@ export class LastmileClient implements AsyncDisposable {
 
   /** Returns a page of the caller's own audit entries with their proofs. The client does not verify them. */
   async getTrail(query: TrailQuestion, options: CallOptions = {}): Promise<TrailPage> {
-    this.#checkCall('getTrail', query, options);
+    checkCall('getTrail', query, options);
     return await this.#transport.unary(GET_TRAIL, query, options);
   }
 
   /** Signs a JWT (RFC 7519). The broker sets the header, `iat`, `exp` and `jti`; rules can check the other claims. */
   async signJwt(input: SignJwtInput, options: CallOptions = {}): Promise<SignedJwt> {
-    this.#checkCall('signJwt', input, options);
+    checkCall('signJwt', input, options);
     const { jwt, version, log } = await this.#transport.unary(SIGN_JWT, jwtMessage(input), options);
     return { jwt, version, log: position(log) };
   }
 
   /** Issues an X.509 certificate under one of the policy's certificate profiles. */
   async signCertificate(input: SignCertificateInput, options: CallOptions = {}): Promise<SignedCertificate> {
-    this.#checkCall(
-      input?.csr === undefined ? 'signCertificate' : 'signCertificate({ csr })',
-      input,
-      options,
-    );
+    checkCall(input?.csr === undefined ? 'signCertificate' : 'signCertificate({ csr })', input, options);
     const request = certificateMessage(input);
     const response = await this.#transport.unary(SIGN_CERTIFICATE, request, options);
     const certificate = copiedBytes(response.certificate);
@@ -628,7 +609,7 @@ export class LastmileClient implements AsyncDisposable {
 
   /** Signs a DSSE envelope. For an in-toto statement, rules can check the predicate type and subjects. */
   async signDsse(input: SignDsseInput, options: CallOptions = {}): Promise<SignedDsse> {
-    this.#checkCall('signDsse', input, options);
+    checkCall('signDsse', input, options);
     const { envelope, version, log } = await this.#transport.unary(SIGN_DSSE, dsseMessage(input), options);
     return { envelope: copiedBytes(envelope), version, log: position(log) };
   }
@@ -638,7 +619,7 @@ export class LastmileClient implements AsyncDisposable {
     input: SignSshCertificateInput,
     options: CallOptions = {},
   ): Promise<SignedSshCertificate> {
-    this.#checkCall('signSshCertificate', input, options);
+    checkCall('signSshCertificate', input, options);
     const request = sshCertificateMessage(input);
     const { certificate, serial, version, log } = await this.#transport.unary(
       SIGN_SSH_CERTIFICATE,
@@ -662,7 +643,7 @@ export class LastmileClient implements AsyncDisposable {
     payload: Uint8Array | string | Readonly<Record<string, unknown>>,
     options: KeyRef & CallOptions,
   ): Promise<string> {
-    this.#checkOptions('signJws', options);
+    checkOptions('signJws', options);
     if (typeof checkedObject(header, 'header').alg !== 'string')
       throw invalidRequest('a JWS header needs `alg`');
     // RFC 7797 changes the signing input. A verifier that does not support it would accept a different payload.
@@ -694,6 +675,15 @@ export class LastmileClient implements AsyncDisposable {
   }
 }
 
+function checkCall(method: InputMethod, input: unknown, options: unknown): void {
+  checkFields(method, input, inputOf(method));
+  checkFields(method, options, callOptionsOf(method));
+}
+
+function checkOptions(method: OptionsMethod, options: unknown): void {
+  checkFields(method, options, optionsOf(method));
+}
+
 function signRequest(input: SignParameters): Omit<SignRequest, 'content'> {
   const { key, version, algorithm, message, digest, signatureFormat, manifest } = checkedObject(
     input,
@@ -720,10 +710,6 @@ function signed(response: SignResponse__Output): Signed {
     version: response.version,
     log: position(response.log),
   };
-}
-
-function verified({ valid, version, versionsUntried }: Verified): Verified {
-  return { valid, version, ...(versionsUntried && { versionsUntried }) };
 }
 
 function position(log: LogPosition__Output | null | undefined): LogPosition {

@@ -1,11 +1,11 @@
-import { afterEach, describe, expect, it, vi } from 'vitest';
+import { describe, expect, it, vi } from 'vitest';
 import { connect, LastmileClient } from './client.ts';
 
 const BYTES = Uint8Array.of(1, 2, 3);
 const LOG = { origin: 'o', leafIndex: 1 };
 const key = 'k';
 
-function clientThat(onUnknownField) {
+function fakeClient() {
   const unary = vi.fn(async () => ({
     version: 1,
     log: LOG,
@@ -13,18 +13,16 @@ function clientThat(onUnknownField) {
     ciphertext: BYTES,
     valid: true,
   }));
-  return { client: new LastmileClient({ unary }, { onUnknownField }), unary };
+  return { client: new LastmileClient({ unary }), unary };
 }
-
-afterEach(() => vi.restoreAllMocks());
 
 it.each([
   ['encrypt', 'plaintext', undefined],
   ['encrypt', 'plaintext', null],
   ['mac', 'message', undefined],
   ['verifyMac', 'message', undefined],
-])('`%s` refuses a `%s` that is %s, also without `strict`', async (method, field, value) => {
-  const { client, unary } = clientThat('warn');
+])('`%s` refuses a `%s` that is %s', async (method, field, value) => {
+  const { client, unary } = fakeClient();
   await expect(client[method]({ key, [field]: value })).rejects.toMatchObject({
     reason: 'REQUEST_INVALID',
     performed: 'no',
@@ -35,21 +33,8 @@ it.each([
   expect(unary).toHaveBeenCalledOnce();
 });
 
-it('warns once of an unknown field, without its value, and makes the call', async () => {
-  const warn = vi.spyOn(process, 'emitWarning').mockReturnValue();
-  const { client, unary } = clientThat('warn');
-  for (const _ of [1, 2]) await client.encrypt({ key, plaintext: 'x', authData: 'secret' });
-  expect(warn.mock.calls).toEqual([
-    [
-      '`encrypt` does not know the field `authData`: did you mean `associatedData`?',
-      expect.objectContaining({ code: 'LASTMILE_UNKNOWN_FIELD' }),
-    ],
-  ]);
-  expect(unary).toHaveBeenCalledTimes(2);
-});
-
-describe('with `strict`', () => {
-  const { client, unary } = clientThat('refuse');
+describe('the check of fields', () => {
+  const { client, unary } = fakeClient();
   const odd = { odd: 1 };
 
   it.each([
@@ -68,8 +53,12 @@ describe('with `strict`', () => {
     ['`kid`', () => client.signJwt({ key, claims: {}, kid: 'mine' })],
     ['`constructor`', () => client.mac({ key, message: 'x', constructor: 1 })],
     ['`odd`', () => client.signStream().sign({ key, message: 'x', ...odd })],
-    ['`brokerId`?', () => connect({ strict: true, brokerID: 'x' })],
-    ['`keyFile`?', () => connect({ strict: true, svid: { keyfile: 'x' } })],
+    ['`version`?', () => client.verify({ key, message: 'x', keyVersion: 9 })],
+    ['`associatedData`?', () => client.seal(Object.assign(Object.create({ aad: 'row' }), { key }))],
+    ['`artefact`?', () => client.sign({ key, message: 'x' }, { context: { artifact: 'a' } })],
+    ['`artefact`?', () => connect({ context: { artifact: 'a' } })],
+    ['`brokerId`?', () => connect({ brokerID: 'x' })],
+    ['`keyFile`?', () => connect({ strict: false, svid: { keyfile: 'x' } })],
   ])('refuses an unknown field and names %s (case %#)', async (text, call) => {
     await expect(call()).rejects.toMatchObject({
       reason: 'REQUEST_INVALID',
@@ -102,13 +91,16 @@ describe('with `strict`', () => {
   });
 
   it('accepts a spread result, and a field that is undefined', async () => {
-    const { client } = clientThat('refuse');
+    const { client } = fakeClient();
     const encrypted = await client.encrypt({ key, plaintext: 'x', aad: undefined });
     const decrypted = await client.decrypt({ key, ...encrypted });
     await client.encrypt({ key, ...decrypted });
     await client.decrypt({ key, ...(await client.generateDataKey({ key })), ciphertext: BYTES });
     const request = { key, algorithm: 'ES256', message: 'x' };
     await client.verifyMac({ ...request, ...(await client.mac(request)) });
+    await client.sign({ ...request, ...(await client.claimKey({ pool: 'p', algorithm: 'ES256' })) });
+    await client.mac({ ...request, ...(await client.signJwt({ key, claims: {} })) });
+    await client.call('Verify', { ...request, signature: BYTES, version: 1, log: LOG });
     expect(await client.verify({ ...request, ...(await client.sign(request)) })).toEqual({
       valid: true,
       version: 1,

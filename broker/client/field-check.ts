@@ -1,15 +1,12 @@
-/** Reports fields that a method does not know, which JavaScript and protobuf would both drop silently. */
+/** Refuses fields that a method does not know, which JavaScript and protobuf would both drop silently. */
 
 import { editDistance } from '../common/text/edit-distance.ts';
-import { invalidRequest } from './transport/errors.ts';
+import { invalidRequest, type LastmileError } from './transport/errors.ts';
 
 /** The known fields of an object. A nested table describes the field's own object, or those of its list. */
 export interface Fields {
   readonly [name: string]: true | Fields;
 }
-
-/** What an unknown field causes. The CLI and the agent pass on their own objects, and so ignore it. */
-export type OnUnknownField = 'refuse' | 'warn' | 'ignore';
 
 /** One object that a method takes. */
 export interface Argument {
@@ -38,32 +35,27 @@ const OTHER_NAMES: readonly (readonly [theirs: RegExp, ours: readonly string[]])
   [/^(address|endpoint|host|url)$/, ['target']],
 ];
 
-/** Bounds the memory and the output of a program that passes its users' objects. */
-const MAX_WARNINGS = 256;
 const MAX_NAME_LENGTH = 64;
-const warned = new Set<string>();
 
 /** Leaves values of the wrong type to the other checks. @throws LastmileError REQUEST_INVALID */
-export function checkFields(
-  method: string,
-  value: unknown,
-  argument: Argument,
-  onUnknown: OnUnknownField,
-): void {
-  if (onUnknown === 'ignore' || typeof value !== 'object' || value === null || ArrayBuffer.isView(value)) {
-    return;
-  }
+export function checkFields(method: string, value: unknown, argument: Argument): void {
+  if (typeof value !== 'object' || value === null || ArrayBuffer.isView(value)) return;
   if (Array.isArray(value)) {
-    for (const item of value) checkFields(method, item, argument, onUnknown);
+    for (const item of value) checkFields(method, item, argument);
     return;
   }
-  for (const [name, field] of Object.entries(value)) {
+  checkObject(method, value, argument);
+}
+
+function checkObject(method: string, value: object, argument: Argument): void {
+  // Methods also read inherited fields, so those count.
+  for (const name in value) {
     const known = Object.hasOwn(argument.fields, name) ? argument.fields[name] : undefined;
-    if (known === true || field === undefined) continue;
-    if (known !== undefined) checkFields(`${method}.${name}`, field, { fields: known }, onUnknown);
-    else if (!isOfResult(name, value, argument)) {
-      report(method, name.slice(0, MAX_NAME_LENGTH), argument, onUnknown);
-    }
+    if (known === true) continue;
+    const field: unknown = Reflect.get(value, name);
+    if (field === undefined) continue;
+    if (known !== undefined) checkFields(`${method}.${name}`, field, { fields: known });
+    else if (!isOfResult(name, value, argument)) throw unknownField(method, name, argument);
   }
 }
 
@@ -71,16 +63,9 @@ function isOfResult(name: string, value: object, { results = [] }: Argument): bo
   return results.some((fields) => fields.includes(name) && fields.every((field) => field in value));
 }
 
-function report(method: string, name: string, argument: Argument, onUnknown: OnUnknownField): void {
-  const problem = `\`${method}\` does not know the field \`${name.replace(/[^ -~]/g, '?')}\``;
-  if (onUnknown === 'refuse') throw invalidRequest(`${problem}: ${hint(name, argument)}`);
-  if (warned.has(problem) || warned.size >= MAX_WARNINGS) return;
-  warned.add(problem);
-  process.emitWarning(`${problem}: ${hint(name, argument)}`, {
-    type: 'LastmileWarning',
-    code: 'LASTMILE_UNKNOWN_FIELD',
-    detail: 'Connect with `strict: true` to refuse such calls.',
-  });
+function unknownField(method: string, given: string, argument: Argument): LastmileError {
+  const name = given.slice(0, MAX_NAME_LENGTH).replace(/[^ -~]/g, '?');
+  return invalidRequest(`\`${method}\` does not know the field \`${name}\`: ${hint(name, argument)}`);
 }
 
 function hint(name: string, { fields, other }: Argument): string {

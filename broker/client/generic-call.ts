@@ -2,11 +2,13 @@
 
 import { declaredMethods, messageType } from '../proto/codec.ts';
 import { isGuessLimited } from './envelope/guess-limit.ts';
-import { checkFields, type Fields, type OnUnknownField } from './field-check.ts';
+import { checkFields, type Fields } from './field-check.ts';
+import { RESULTS } from './known-fields.ts';
 import { checkedBytes, checkedObject, checkedOptions } from './transport/arguments.ts';
 import { invalidRequest } from './transport/errors.ts';
 import type { CallOptions, RequestContext, Transport } from './transport/transport.ts';
 import { unaryMethod } from './unary-method.ts';
+import { assertValid, type Verdict } from './verification.ts';
 
 interface SharedFields {
   readonly ciphertext?: unknown;
@@ -16,12 +18,11 @@ interface SharedFields {
 }
 
 /** @throws LastmileError */
-export function callByName(
+export async function callByName(
   transport: Transport,
   name: string,
   given: unknown,
   options: CallOptions,
-  onUnknownField: OnUnknownField,
 ): Promise<Record<string, unknown>> {
   const unary = declaredMethods(['KeyUse']).filter(({ streaming }) => !streaming);
   const declared = unary.find((method) => method.name === name);
@@ -29,10 +30,13 @@ export function callByName(
     throw invalidRequest(`\`method\` must be one of ${unary.map((method) => method.name).join(', ')}`);
   }
   const request = checkedObject(given, 'request') as SharedFields;
-  checkFields(name, request, { fields: fieldsOf(messageType(declared.requestType)) }, onUnknownField);
+  checkFields(name, request, { fields: fieldsOf(messageType(declared.requestType)), results: RESULTS });
   const chargesRetries = isGuessLimited(checkedBytes(request.ciphertext ?? [], 'ciphertext'));
   const method = { ...unaryMethod<object, Record<string, unknown>>('KeyUse', name), chargesRetries };
-  return transport.unary(method, request, withOptionsOf(request, checkedOptions(options)));
+  const response = await transport.unary(method, request, withOptionsOf(request, checkedOptions(options)));
+  if (name === 'Verify') assertValid('signature', response as object as Verdict);
+  if (name === 'VerifyMac') assertValid('MAC', response as object as Verdict);
+  return response;
 }
 
 /** The transport writes these fields from the call's options, and would otherwise replace the request's own. */

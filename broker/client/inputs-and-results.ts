@@ -45,13 +45,12 @@ export interface Signed {
 /** The input of `verify`: the signed content and its signature. */
 export type VerifyInput = SignInput & { readonly signature: Uint8Array };
 
-/** The result of `verify`. */
+/** The result of `verify`, which rejects unless the signature is valid. */
 export interface Verified {
+  /** Always true. */
   readonly valid: boolean;
-  /** The version that matched or, if none did, the first that was tried. */
+  /** The version that matched. */
   readonly version: number;
-  /** Present and true if no version matched, and the broker left an older one untried. To try it, set `version`. */
-  readonly versionsUntried?: boolean;
 }
 
 /** The input of `encrypt`. */

@@ -26,7 +26,7 @@ import type {
   HardwareEvidenceSource,
   IdentityOptions,
 } from './transport/identity-options.ts';
-import type { CallOptions } from './transport/transport.ts';
+import type { CallOptions, RequestContext } from './transport/transport.ts';
 import type {
   SignCertificateInput,
   SignDsseInput,
@@ -59,12 +59,14 @@ const SEAL = { key: true, plaintext: true, ...BOUND } satisfies FieldsOf<SealInp
 const OPEN = { key: true, ciphertext: true, ...BOUND } satisfies FieldsOf<OpenInput | OpenStreamInput>;
 const CSR = { ...ALGORITHM, profile: true, lifetimeSeconds: true, csr: true } as const;
 
+const CONTEXT = { tool: true, artefact: true, reason: true, ticket: true } satisfies FieldsOf<RequestContext>;
+
 const CALL = {
   deadlineMs: true,
   signal: true,
   waitForApproval: true,
   emergency: true,
-  context: true,
+  context: CONTEXT,
   toolIsDefault: true,
   requestId: true,
   onRetry: true,
@@ -196,7 +198,7 @@ const OPTIONS = {
     deadlineMs: true,
     maxAttempts: true,
     openTelemetry: true,
-    context: true,
+    context: CONTEXT,
     strict: true,
     maxInFlight: true,
     dataKeyCache: { maxAgeMs: true, maxUses: true },
@@ -225,7 +227,7 @@ const OPTIONS = {
 } satisfies Record<string, Fields>;
 
 /** The fields of the results that programs spread into requests, as in `verify({ ...request, ...signed })`. */
-const RESULTS = [
+export const RESULTS = [
   ['signature', 'version', 'log'],
   ['ciphertext', 'version', 'log'],
   ['ciphertext', 'version'],
@@ -237,7 +239,16 @@ const RESULTS = [
   ['secret', 'version', 'log'],
   ['valid', 'version'],
   ['valid', 'version', 'log'],
-  ['valid', 'version', 'versionsUntried'],
+  ['key', 'version', 'log'],
+  ['jwt', 'version', 'log'],
+  ['envelope', 'version', 'log'],
+  ['certificate', 'pem', 'version', 'log'],
+  ['certificate', 'serial', 'version', 'log'],
+  ['random', 'log'],
+  ['content', 'nextPageToken', 'subject', 'origin', 'until', 'verifierKeys'],
+  ['key', 'purpose', 'versions'],
+  ['versions', 'needs', 'mayConfirm'],
+  ['operations', 'pool'],
   ['key', 'activeVersion', 'purpose', 'algorithms', 'operations'],
   ['pem', 'jwk', 'kid', 'version', 'algorithms', 'otherJwks'],
   ['pem', 'next'],

@@ -61,7 +61,6 @@ function setUp(limits?, settings = {}) {
       { now: () => clock.now, wall: () => clock.wall },
     );
   const client = new LastmileClient(transport, {
-    onUnknownField: 'refuse',
     dataKeys: new DataKeys(transport, cache, settings),
   });
   const seal = (input = {}, options = {}) => client.seal({ key, plaintext: 'x', ...input }, options);

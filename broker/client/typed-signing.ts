@@ -5,8 +5,9 @@ import type { SignCertificateRequest } from '../proto/gen/lastmile/v1/SignCertif
 import type { SignDsseRequest } from '../proto/gen/lastmile/v1/SignDsseRequest.ts';
 import type { SignJwtRequest } from '../proto/gen/lastmile/v1/SignJwtRequest.ts';
 import type { SignSshCertificateRequest } from '../proto/gen/lastmile/v1/SignSshCertificateRequest.ts';
-import { checkedBytes, checkedObject, checkedPayload, checkedString } from './transport/arguments.ts';
+import { checkedBytes, checkedObject, checkedString } from './transport/arguments.ts';
 import { invalidRequest } from './transport/errors.ts';
+import { checkedPayload } from './transport/payload.ts';
 
 interface TypedKey {
   readonly key: string;

@@ -811,9 +811,8 @@ describe.each(LANGUAGES.filter((language) => language === 'python'))('the SDK tu
     expect(decodeProtectedHeader(second).kid).not.toBe(decodeProtectedHeader(first).kid);
   });
 
-  it('reads both orders after a restart with the options for production', async () => {
+  it('reads both orders after a restart', async () => {
     await project.stopServer();
-    project.save('Before production', 'client.mjs');
     await project.startServer();
     const [first, second] = await tokens();
     expect(await project.readOrder(first)).toMatch(/^200 .* 1111$/);

@@ -215,10 +215,9 @@ it('verifies every link and cookie and decrypts every field, in a new process wi
   shop = await startShop();
   await Promise.all(orders.map(check));
   const [first, second] = orders;
-  expect(await shop.call('/check', { ...second, id: first.id, ciphertext: first.ciphertext })).toMatchObject({
-    link: false,
-    cookie: false,
-  });
+  for (const forged of [{ signature: second.signature }, { mac: second.mac }]) {
+    await expect(shop.call('/check', { ...first, ...forged })).rejects.toThrow('VERIFICATION_FAILED');
+  }
   await expect(shop.call('/check', { ...first, ciphertext: second.ciphertext })).rejects.toThrow(
     'CIPHERTEXT_REJECTED',
   );

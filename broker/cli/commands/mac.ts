@@ -1,7 +1,7 @@
 /** Defines `lastmile mac`, which computes or verifies an HMAC. */
 
 import type { Command } from 'commander';
-import type { Verified } from '../../client/client.ts';
+import { verdictOf } from '../../client/verification.ts';
 import { CliError, EXIT } from '../../common/errors/cli-error.ts';
 import { positiveInteger } from '../input/arguments.ts';
 import { readBinaryFile } from '../input/binary-input.ts';
@@ -14,21 +14,15 @@ import { WORKLOAD } from '../runner/connections.ts';
 import { commandsOf } from '../runner/runner.ts';
 import { OUT } from '../shared/common-options.ts';
 import type { CliContext } from '../shared/context.ts';
-import { untriedAdvice } from '../shared/untried-versions.ts';
 import { rejectUnusedOptions } from '../shared/unused-options.ts';
+import { assertVerified, verifiedLine } from '../shared/verdict.ts';
 
 const MAX_MAC_BYTES = 64;
-
-function invalidMac(key: string, verified: Verified): CliError {
-  const advice = untriedAdvice(verified);
-  const message = `the MAC is not valid for \`${key}\` and this input`;
-  return new CliError(EXIT.unverified, message, advice === undefined ? {} : { advice });
-}
 
 export function addMac(program: Command, context: CliContext): void {
   commandsOf(program, context)('mac', {
     description:
-      'Compute or verify the HMAC of a file or standard input. The input limit is 1 MiB. Exits with code 4 if verification fails.',
+      'Compute or verify the HMAC of a file or standard input. The input limit is 1 MiB. Exits with code 4 if the MAC is not valid, and with 5 if the broker left key versions untried.',
     arguments: {
       '<key>': 'key name, such as payments/webhook',
       '[file]': 'file that contains the message (default or -: standard input)',
@@ -69,16 +63,15 @@ export function addMac(program: Command, context: CliContext): void {
         return { made: await callWithApproval(context, flags, (options) => client.mac(input, options)) };
       }
       const verified = await callWithApproval(context, flags, (options) =>
-        client.verifyMac({ ...input, mac }, options),
+        client.verifyMac({ ...input, mac }, options).catch(verdictOf),
       );
       return { verified };
     },
     data: ({ made }, { flags }) => made && encodeResult(context, made.mac, flags.encoding, flags.out),
-    text: ({ verified }, { args: { key } }) =>
-      verified?.valid ? `valid, by ${key} version ${verified.version}\n` : '',
+    text: ({ verified }, { args: { key } }) => (verified === undefined ? '' : verifiedLine(key, verified)),
     json: ({ made, verified }, { args: { key } }) => ({ key, ...made, ...verified }),
     verdict({ verified }, { args: { key } }) {
-      if (verified !== undefined && !verified.valid) throw invalidMac(key, verified);
+      if (verified !== undefined) assertVerified('MAC', key, verified);
     },
   });
 }

@@ -1,22 +1,19 @@
 /** Defines `lastmile verify`, which verifies a file's signature. */
 
 import type { Command } from 'commander';
-import { contextOf } from '../../../policy/names/request-context.ts';
-import type { LastmileClient } from '../../client/client.ts';
 import { commandName } from '../../common/command-hint.ts';
 import { CliError, EXIT } from '../../common/errors/cli-error.ts';
-import { collect, optionalVersion, positiveInteger } from '../input/arguments.ts';
-import { signedContent, soleAlgorithm } from '../input/content.ts';
+import { collect, positiveInteger } from '../input/arguments.ts';
 import { CONTEXT_OPTIONS } from '../input/context-options.ts';
 import { openInput } from '../input/files.ts';
 import { ALGORITHM } from '../input/key-options.ts';
 import { readSignature } from '../proof/sidecars.ts';
-import { ANSWER, type Answer } from '../runner/answer.ts';
+import { verifyOnline } from '../proof/verify-online.ts';
+import { ANSWER } from '../runner/answer.ts';
 import { onDemand, WORKLOAD } from '../runner/connections.ts';
 import { commandsOf } from '../runner/runner.ts';
 import type { CliContext } from '../shared/context.ts';
 import type { FlagsOf } from '../shared/options.ts';
-import { untriedAdvice } from '../shared/untried-versions.ts';
 import { rejectConnectionOptions, rejectUnusedOptions } from '../shared/unused-options.ts';
 
 const ONLINE_OPTIONS = [
@@ -29,9 +26,6 @@ const ONLINE_OPTIONS = [
   'statement',
   'statementSubject',
 ];
-
-const ADVICE =
-  'use --der for an ECDSA signature from openssl, and --key-version for a large file that was signed with another hash function';
 
 const OPTIONS = {
   '--signature <file>':
@@ -76,7 +70,7 @@ function once(option: string, help: string) {
 export function addVerify(program: Command, context: CliContext): void {
   commandsOf(program, context)('verify', {
     description:
-      'Verify the signature of a file or standard input. With --trust, needs no broker, and also verifies the proof that approvers approved these bytes; it then takes several files, a whole release or a digest too. Exits with code 4 if the signature or the proof is invalid.',
+      'Verify the signature of a file or standard input. With --trust, needs no broker, and also verifies the proof that approvers approved these bytes; it then takes several files, a whole release or a digest too. Exits with code 4 if the signature or the proof is invalid, and with 5 if the broker left key versions untried.',
     arguments: {
       '<key>': 'key name, such as payments/jwt',
       '[files...]': 'signed file (default or -: standard input), or several with --trust',
@@ -88,8 +82,10 @@ export function addVerify(program: Command, context: CliContext): void {
       const { trust } = flags;
       if (trust === undefined) {
         const signature = await readSignature(context, onlineSignatureFile(args.files, flags, command));
-        const signed = { key: args.key, file: args.files[0], signature };
-        return await connect((client) => verifyOnline(context, client, signed, flags));
+        const signed = { key: args.key, signature };
+        return await connect((client) =>
+          verifyOnline(client, signed, openInput(context, args.files[0]), flags),
+        );
       }
       rejectConnectionOptions(command, '--trust does not contact a broker');
       rejectUnusedOptions(command, ['digest'], '--trust takes a digest as --by-digest sha256:HEX');
@@ -116,36 +112,4 @@ function onlineSignatureFile(files: readonly string[], flags: Flags, command: Co
     throw new CliError(EXIT.usage, "required option '--signature <file>' not specified");
   }
   return flags.signature;
-}
-
-async function verifyOnline(
-  context: CliContext,
-  client: LastmileClient,
-  { key, file, signature }: { key: string; file: string | undefined; signature: Uint8Array },
-  flags: Flags,
-): Promise<Answer> {
-  const algorithm = await soleAlgorithm(client, key, flags.keyVersion, flags.algorithm);
-  const content = await signedContent(openInput(context, file), algorithm, flags.digest === true);
-  const verified = await client.verify(
-    {
-      key,
-      ...optionalVersion(flags.keyVersion),
-      // Older versions may have other algorithms than the one that was looked up.
-      ...(flags.algorithm === undefined ? {} : { algorithm }),
-      ...content,
-      signature,
-      signatureFormat: flags.der === true ? 'der' : 'raw',
-    },
-    { context: contextOf(flags) },
-  );
-  return {
-    json: { key, ...verified },
-    text: () => (verified.valid ? `valid, by ${key} version ${verified.version}\n` : ''),
-    verdict() {
-      if (verified.valid) return;
-      throw new CliError(EXIT.unverified, `the signature is not valid for \`${key}\` and this input`, {
-        advice: untriedAdvice(verified) ?? ADVICE,
-      });
-    },
-  };
 }

@@ -201,9 +201,48 @@ describe('verify', () => {
       ['mac', 'k', '--verify'],
     ]) {
       const run = await shell.run([...command, 'old.sig', '--as', 'payments'], { stdin: Buffer.from('x') });
-      expect(run).toMatchObject({ code: 4, err: expect.stringContaining('name one with --key-version') });
+      expect(run).toMatchObject({ code: 5, err: expect.stringContaining('name one with --key-version') });
+      expect(run.err).not.toContain('valid');
       expect(seen.algorithm ?? '').toBe('');
     }
+  });
+
+  it('prints the audit position of a MAC that is not valid', async () => {
+    writeFileSync(shell.path('bad.mac'), FORGERY.subarray(0, 32));
+    const run = await shell.run(['mac', 'k', '--verify', 'bad.mac', '--as', 'payments', '--json'], {
+      stdin: Buffer.from('x'),
+    });
+    expect([run.code, JSON.parse(run.out)]).toEqual([4, { key: 'k', valid: false, version: 1, log: LOG }]);
+  });
+
+  describe.each(['ES256', 'Ed25519'])('after a change from RS384 to %s', (current) => {
+    const large = Buffer.alloc(1024 * 1024 + 1, 1);
+    const digest = createHash('sha384').update(large).digest();
+    const verify = (stdin: Buffer, ...more: string[]) =>
+      shell.run(['verify', 'k', '--as', 'payments', '--signature', 'old.sig', ...more], { stdin });
+
+    beforeEach(() => {
+      writeFileSync(shell.path('old.sig'), SIGNATURE);
+      const versions = [
+        { version: 1, state: 'deactivated', algorithms: ['RS384'] },
+        { version: 2, state: 'deactivated', algorithms: ['ES512'] },
+        { version: 3, state: 'deactivated', algorithms: ['ES256'] },
+        { version: 4, state: 'active', algorithms: [current] },
+      ];
+      shell.broker.answers
+        .set('GetPublicKey', () => ({ jwk: '{}', version: 4, algorithms: [current] }))
+        .set('WatchKeys', () => ({ cursor: 'c', keys: [{ key: 'k', versions }] }))
+        .set('Verify', (request) => {
+          if (request.algorithm === 'ES512') throw refusal('POLICY_DENIED', 'no');
+          return { valid: digest.equals(request.digest as Buffer), version: 1 };
+        });
+    });
+
+    it('verifies an old signature of a large file or its digest, and no other', async () => {
+      expect(await verify(large)).toMatchObject({ code: 0, out: 'valid, by k version 1\n' });
+      expect((await verify(digest, '--digest')).code).toBe(0);
+      expect((await verify(Buffer.alloc(large.length, 2))).code).toBe(4);
+    });
   });
 });
 

@@ -1,7 +1,7 @@
 /** Prepares the input and the algorithm for signing or verification. */
 
-import { createHash } from 'node:crypto';
-import { HASH_BYTES, schemeOf, signedHashOf } from '../../../hsm-adapters/algorithms.ts';
+import { createHash, type Hash } from 'node:crypto';
+import { HASH_BYTES, type HashName, schemeOf, signedHashOf } from '../../../hsm-adapters/algorithms.ts';
 import type { Content, LastmileClient } from '../../client/client.ts';
 import type { ByteSource } from '../../client/envelope/byte-source.ts';
 import { CliError, EXIT } from '../../common/errors/cli-error.ts';
@@ -18,21 +18,41 @@ export async function signedContent(
   isDigest: boolean,
 ): Promise<Content> {
   if (isDigest) return { digest: await givenDigest(source, algorithm) };
+  if (await fitsMessage(source)) return { message: await source.read(MAX_MESSAGE_BYTES) };
+  const digest = createHash(largeInputHash(algorithm));
+  await hashAll(source, [digest]);
+  return { digest: digest.digest() };
+}
+
+export async function fitsMessage(source: ByteSource): Promise<boolean> {
+  return (await source.peek(MAX_MESSAGE_BYTES + 1)).length <= MAX_MESSAGE_BYTES;
+}
+
+/** @throws CliError if the algorithm takes no digest */
+export function largeInputHash(algorithm: string): HashName {
   const hash = signedHashOf(algorithm);
-  if ((await source.peek(MAX_MESSAGE_BYTES + 1)).length <= MAX_MESSAGE_BYTES) {
-    return { message: await source.read(MAX_MESSAGE_BYTES) };
-  }
-  if (hash === undefined) {
-    throw new CliError(EXIT.usage, `the input is above 1 MiB, and ${algorithm} signs whole messages`, {
-      advice: 'sign a digest of it as the message, or use an ECDSA or RSA key',
-    });
-  }
-  const digest = createHash(hash);
+  if (hash !== undefined) return hash;
+  throw new CliError(EXIT.usage, `the input is above 1 MiB, and ${algorithm} signs whole messages`, {
+    advice: 'sign a digest of it as the message, or use an ECDSA or RSA key',
+  });
+}
+
+/** Reads the input once, into each of the hashes. */
+export async function hashAll(source: ByteSource, hashes: readonly Hash[]): Promise<void> {
   for (;;) {
     const piece = await source.read(PIECE_BYTES);
-    if (piece.length === 0) return { digest: digest.digest() };
-    digest.update(piece);
+    if (piece.length === 0) return;
+    for (const hash of hashes) hash.update(piece);
   }
+}
+
+/** Returns the one of `algorithms` whose digests are as long as the input, which stays unread. */
+export async function algorithmForDigest(
+  source: ByteSource,
+  algorithms: readonly string[],
+): Promise<string | undefined> {
+  const { length } = binaryValue(await source.peek(MAX_MESSAGE_BYTES), 'the input', 'digest');
+  return algorithms.find((algorithm) => HASH_BYTES[largeInputHash(algorithm)] === length);
 }
 
 async function givenDigest(source: ByteSource, algorithm: string): Promise<Buffer> {

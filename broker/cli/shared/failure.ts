@@ -93,6 +93,10 @@ export const REASON_HINTS: Readonly<Record<LastmileReason, string | undefined>> 
   PROTOCOL_MISMATCH:
     'use the same version for client and broker, and check that the port belongs to the correct listener',
   CLIENT_CLOSED: 'create a new client, because a closed one cannot be reopened',
+  VERIFICATION_FAILED:
+    'reject the input; if it should be genuine, check the key, the content and its encoding',
+  VERIFICATION_INCOMPLETE:
+    'do not accept the input yet: repeat the request with the key version that made it',
 };
 
 /** The operator's hint for an inconsistent audit log. It is also shown when that prevents the broker from starting. */
@@ -135,7 +139,10 @@ function exitCodeOf(reason: LastmileReason): ExitCode {
     case 'DEADLINE_EXCEEDED':
       return EXIT.unreachable;
     case 'CIPHERTEXT_REJECTED':
+    case 'VERIFICATION_FAILED':
       return EXIT.unverified;
+    case 'VERIFICATION_INCOMPLETE':
+      return EXIT.incomplete;
     default:
       return EXIT.failed;
   }

@@ -6,7 +6,6 @@
 
 import { types } from 'node:util';
 import type { messageType } from '../../proto/codec.ts';
-import { CONTEXT_FIELDS } from '../../proto/context-limits.ts';
 import { invalidRequest, type LastmileError } from './errors.ts';
 
 type MessageType = ReturnType<typeof messageType>;
@@ -21,7 +20,7 @@ const TEXT_FIELDS: ReadonlySet<string> = new Set([
   'requestId',
 ]);
 
-function mustBe(name: string, expected: string): LastmileError {
+export function mustBe(name: string, expected: string): LastmileError {
   return invalidRequest(`\`${name}\` must be ${expected}`);
 }
 
@@ -53,7 +52,7 @@ export function checkedInteger(value: unknown, name: string, max: number): numbe
   return number;
 }
 
-function binary(value: unknown): Uint8Array | undefined {
+export function binary(value: unknown): Uint8Array | undefined {
   if (value instanceof Uint8Array) return value;
   if (ArrayBuffer.isView(value)) return new Uint8Array(value.buffer, value.byteOffset, value.byteLength);
   return types.isAnyArrayBuffer(value) ? new Uint8Array(value) : undefined;
@@ -67,21 +66,6 @@ export function checkedBytes(value: unknown, name: string): Uint8Array {
   if (typeof value !== 'string') throw mustBe(name, takesText ? 'a Uint8Array or a string' : 'a Uint8Array');
   if (takesText) return Buffer.from(checkedString(value, name));
   throw mustBe(name, "a Uint8Array, not a string: decode it first, as in Buffer.from(text, 'base64')");
-}
-
-/** Returns bytes unchanged, encodes a string as UTF-8, and serialises any other value as JSON. */
-export function checkedPayload(value: unknown, name: string): Uint8Array {
-  const bytes = typeof value === 'string' ? Buffer.from(checkedString(value, name)) : binary(value);
-  if (bytes !== undefined) return bytes;
-  // JSON.stringify writes a Map, a Blob or a Promise as `{}`.
-  const tag = Object.prototype.toString.call(value);
-  if (!/ (Object|Array|Number|Boolean|Null)]$/.test(tag) && !('toJSON' in Object(value)))
-    throw mustBe(name, `bytes, a string or a plain object, not ${tag}`);
-  try {
-    return Buffer.from(JSON.stringify(value));
-  } catch {
-    throw mustBe(name, 'serializable as JSON, without cycles or bigints');
-  }
 }
 
 /** Returns a copy of `request` with each field converted to its protobuf type. Drops null and undefined fields. */
@@ -99,12 +83,23 @@ export function checkedMessage<T extends object>(type: MessageType, request: T):
   return checked as T;
 }
 
+/** True if the object's own properties are its content. Those of a Map, a promise or a class with only getters are not. */
+export function isRecord(value: unknown): value is object {
+  if (typeof value !== 'object' || value === null) return false;
+  const prototype: object | null = Object.getPrototypeOf(value);
+  if (prototype === null) return true;
+  if (Object.keys(prototype).some((name) => typeof Reflect.get(value, name) !== 'function')) return false;
+  // Not compared with `Object.prototype`, because Jest runs tests in another realm.
+  if (Object.getPrototypeOf(prototype) === null) return true;
+  if (Symbol.iterator in value || Symbol.asyncIterator in value) return false;
+  if ('then' in value || types.isNativeError(value)) return false;
+  return Object.keys(value).length > 0;
+}
+
 export function checkedStringMap(value: unknown, name: string): Record<string, string> {
-  // A Map has no own properties, so its pairs would be lost silently.
-  if (Object.prototype.toString.call(value) !== '[object Object]')
-    throw mustBe(name, 'a plain object of strings');
+  if (!isRecord(value)) throw mustBe(name, 'a plain object of strings');
   return Object.fromEntries(
-    Object.entries(value!).map((pair) => pair.map((text) => checkedString(text, `${name}[]`))),
+    Object.entries(value).map((pair) => pair.map((text) => checkedString(text, `${name}[]`))),
   );
 }
 
@@ -146,14 +141,8 @@ const OPTION_RULES = Object.entries<OptionRule>({
   maxInFlight: ['at least 1', (value) => NUMBER[1](value) && Number(value) >= 1],
   waitForApproval: BOOLEAN,
   emergency: BOOLEAN,
-  strict: BOOLEAN,
   toolIsDefault: BOOLEAN,
-  context: [
-    'an object with only tool, artefact, reason and ticket',
-    (value) =>
-      typeof value === 'object' &&
-      Object.keys(value!).every((name) => CONTEXT_FIELDS.some((field) => field === name)),
-  ],
+  context: ['a plain object', isRecord],
   dataKeyCache: [
     'an object with `maxAgeMs` and `maxUses`, both integers of 1 or more',
     (value) => value === false || ['maxAgeMs', 'maxUses'].every((name) => isCount(Object(value)[name])),

@@ -21,6 +21,10 @@ export const CLIENT_REASONS = [
   'EVIDENCE_UNAVAILABLE',
   /** The client was closed. */
   'CLIENT_CLOSED',
+  /** The signature or MAC is not valid. */
+  'VERIFICATION_FAILED',
+  /** No key version that the broker tried matches the signature or MAC, but it left others untried. The input may be genuine. */
+  'VERIFICATION_INCOMPLETE',
 ] as const;
 type ClientReason = (typeof CLIENT_REASONS)[number];
 

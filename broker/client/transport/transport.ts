@@ -43,7 +43,7 @@ export interface ConnectOptions extends IdentityOptions {
   readonly openTelemetry?: OpenTelemetryApi;
   /** The default context of every key use. */
   readonly context?: RequestContext | undefined;
-  /** Refuses a call with an unknown field, such as `aad`. By default, such a field causes one process warning. */
+  /** @deprecated Has no effect. */
   readonly strict?: boolean;
   /** Further calls wait in the client, within their deadlines. Watches and waits for approval do not count. Defaults to 128. */
   readonly maxInFlight?: number;

@@ -8,7 +8,7 @@ export async function connectAs(name, context) {
   if (!url) throw new Error('set LASTMILE_TEST_URL to the test container, such as http://127.0.0.1:7440');
   const response = await fetch(new URL(`/clients/${name}`, url));
   if (!response.ok) throw new Error(await response.text());
-  const client = await connect({ profile: await response.json(), strict: true, deadlineMs: 20_000 });
+  const client = await connect({ profile: await response.json(), deadlineMs: 20_000 });
   context.after(() => client.close());
   return client;
 }

@@ -6,6 +6,7 @@ import { connect } from 'node:net';
 import { vi } from 'vitest';
 import { CKR } from '../../../broker/client/agent/pkcs11/errors.ts';
 import { type LastmileClient, LastmileError } from '../../../broker/client/client.ts';
+import { assertValid } from '../../../broker/client/verification.ts';
 
 export const u32 = (value: number) => Buffer.from(value.toString(16).padStart(8, '0'), 'hex');
 export const u64 = (value: number) => Buffer.from(value.toString(16).padStart(16, '0'), 'hex');
@@ -164,7 +165,11 @@ export function standInBroker() {
     sign: vi.fn(async ({ key }: { key: string }, _options: { signal: AbortSignal }) => ({
       signature: Buffer.alloc(key === 'rsa' ? 256 : 64, 7),
     })),
-    verify: vi.fn(async ({ signature }: { signature: Buffer }) => ({ valid: signature[0] === 7 })),
+    verify: vi.fn(async ({ signature }: { signature: Buffer }) => {
+      const verdict = { valid: signature[0] === 7, version: 1, versionsUntried: signature[0] === 8 };
+      assertValid('signature', verdict);
+      return verdict;
+    }),
     generateRandom: vi.fn(async (length: number) => ({ random: Buffer.alloc(length, 9) })),
   };
   return { keys, ...spies, client: spies as unknown as LastmileClient };

@@ -2,6 +2,7 @@
 
 import { createCipheriv } from 'node:crypto';
 import type { CallOptions, LastmileClient } from '../../../broker/client/client.ts';
+import { verdictOf } from '../../../broker/client/verification.ts';
 import { CKK } from '../../../hsm-adapters/pkcs11/cryptoki/constants.ts';
 import type { Operation } from '../../../policy/operations.ts';
 import { SSH_REQUEST } from '../../fakes/certificates/ssh-request.ts';
@@ -127,7 +128,7 @@ export const SEND: Record<
   },
   async verify(client, { text }, options) {
     const signature = Buffer.alloc(64, 1);
-    await client.verify({ key: KEYS.verify, algorithm, message: text, signature }, options);
+    await client.verify({ key: KEYS.verify, algorithm, message: text, signature }, options).catch(verdictOf);
     return { content: text };
   },
   async encrypt(client, { text }, options) {
@@ -164,7 +165,9 @@ export const SEND: Record<
     return received(text, log, 'mac');
   },
   async 'verify-mac'(client, { text }, options) {
-    const { log } = await client.verifyMac({ key: KEYS.mac, message: text, mac: Buffer.alloc(32) }, options);
+    const { log } = await client
+      .verifyMac({ key: KEYS.mac, message: text, mac: Buffer.alloc(32) }, options)
+      .catch(verdictOf);
     return received(text, log, 'verify-mac');
   },
   async random(client, _, options) {

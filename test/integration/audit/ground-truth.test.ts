@@ -7,6 +7,7 @@ import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, beforeAll, expect, it } from 'vitest';
 import type { LastmileClient } from '../../../broker/client/client.ts';
+import { verdictOf } from '../../../broker/client/verification.ts';
 import { CKK } from '../../../hsm-adapters/pkcs11/cryptoki/constants.ts';
 import {
   OPERATIONS as ALL_OPERATIONS,
@@ -64,7 +65,7 @@ const stored = ({ ciphertext, log }, { encryptionContext }) => {
 
 const PLAYS: Record<Operation, (client: LastmileClient) => Promise<Received>> = {
   sign: (client) => client.sign(SIGN),
-  verify: (client) => client.verify({ ...SIGN, signature: Buffer.alloc(64, 1) }),
+  verify: (client) => client.verify({ ...SIGN, signature: Buffer.alloc(64, 1) }).catch(verdictOf),
   'sign-jwt': (client) => client.signJwt({ key: 'truth/jwt', claims: { sub: 'x' }, lifetimeSeconds }),
   'sign-certificate': (client) =>
     client.signCertificate({
@@ -98,7 +99,7 @@ const PLAYS: Record<Operation, (client: LastmileClient) => Promise<Received>> = 
     return { ...stored({ log, ciphertext: wrapped }, context), dataKey: hash('sha256', plaintext) };
   },
   mac: (client) => client.mac(MAC),
-  'verify-mac': (client) => client.verifyMac({ ...MAC, mac: macs.reverse()[0]! }),
+  'verify-mac': (client) => client.verifyMac({ ...MAC, mac: macs.reverse()[0]! }).catch(verdictOf),
   random: (client) => client.generateRandom(16),
 };
 

@@ -10,6 +10,7 @@ import { calculateJwkThumbprint, compactVerify, importJWK, type JWK } from 'jose
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import type { LastmileClient } from '../../../broker/client/client.ts';
 import type { ControlClient } from '../../../broker/client/control-client.ts';
+import { isValid } from '../../../broker/client/verification.ts';
 import { type RunningInstance, startInstance } from '../../fakes/instance/instance.ts';
 import { allowPayments, operator, refusal, workload } from '../../fakes/instance/instance-clients.ts';
 
@@ -138,8 +139,8 @@ describe('ECDSA', () => {
         }
         const flipped = Buffer.from(raw.signature);
         flipped[rawBytes - 1]! ^= 1;
-        expect(await client.verify({ key, algorithm, message, signature: flipped })).toMatchObject({
-          valid: false,
+        await expect(client.verify({ key, algorithm, message, signature: flipped })).rejects.toMatchObject({
+          reason: 'VERIFICATION_FAILED',
         });
       }
     },
@@ -163,8 +164,8 @@ describe('RSA', () => {
         expect(opensslVerifies(pem, hash, signature, algorithm.startsWith('PS')), algorithm).toBe(true);
         expect(await client.verify({ key, algorithm, ...content, signature })).toMatchObject({ valid: true });
         const other = algorithms.find((candidate) => candidate !== algorithm)!;
-        expect(await client.verify({ key, algorithm: other, message, signature })).toMatchObject({
-          valid: false,
+        await expect(client.verify({ key, algorithm: other, message, signature })).rejects.toMatchObject({
+          reason: 'VERIFICATION_FAILED',
         });
       }
     }
@@ -275,7 +276,7 @@ describe('HMAC', () => {
       expect(byA.mac).toHaveLength(bytes);
       expect(byB.mac).toEqual(byA.mac);
       const check = async (mac: Uint8Array, of: Uint8Array = message) =>
-        (await client.verifyMac({ key, message: of, mac })).valid;
+        await isValid(client.verifyMac({ key, message: of, mac }));
       expect(await check(byA.mac)).toBe(true);
       expect(await check(byA.mac.subarray(0, bytes / 2))).toBe(false);
       expect(await check(Buffer.concat([byA.mac, Buffer.alloc(1)]))).toBe(false);

@@ -229,9 +229,13 @@ describe('a request that does not fit its key', () => {
     const verify = (signature: Buffer, signatureFormat: 'raw' | 'der' = 'raw') =>
       client.verify({ key: 'payments/jwt', algorithm: 'ES256', message, signature, signatureFormat });
     for (const signature of [1, 63, 65, 5120].map((length) => Buffer.alloc(length)))
-      expect(await verify(signature)).toMatchObject({ valid: false });
-    expect(await verify(Buffer.from('3006020101020101', 'hex'), 'der')).toMatchObject({ valid: false });
-    expect(await verify(Buffer.from('not DER at all'), 'der')).toMatchObject({ valid: false });
+      await expect(verify(signature)).rejects.toMatchObject({ reason: 'VERIFICATION_FAILED' });
+    await expect(verify(Buffer.from('3006020101020101', 'hex'), 'der')).rejects.toMatchObject({
+      reason: 'VERIFICATION_FAILED',
+    });
+    await expect(verify(Buffer.from('not DER at all'), 'der')).rejects.toMatchObject({
+      reason: 'VERIFICATION_FAILED',
+    });
     for (const length of [0, 5121])
       expect(await refused(verify(Buffer.alloc(length)))).toBe('signature must be 1 to 5120 bytes');
   });

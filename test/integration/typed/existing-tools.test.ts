@@ -77,7 +77,9 @@ describe('the `anyDigest` key setting', () => {
         expect(verify(name, message, key, one)).toBe(true);
       expect(await client.verify({ ...input, signature })).toMatchObject({ valid: true });
       const other = hash(name, 'another message', 'buffer');
-      expect(await client.verify({ ...input, digest: other, signature })).toMatchObject({ valid: false });
+      await expect(client.verify({ ...input, digest: other, signature })).rejects.toMatchObject({
+        reason: 'VERIFICATION_FAILED',
+      });
       writeFileSync(join(cwd, 'file'), message);
       writeFileSync(join(cwd, 'sig'), signature);
       const found = await lastmile(

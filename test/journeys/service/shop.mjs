@@ -6,7 +6,6 @@ import { connect } from 'lastmile-client';
 
 const client = await connect({
   profile: 'shop',
-  strict: true,
   refuseAesEnvelopeV3: true,
   dataKeyCache: { maxAgeMs: 2000, maxUses: 10 },
   // A loaded test machine can miss the default.

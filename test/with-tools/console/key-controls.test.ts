@@ -1,4 +1,5 @@
 import { afterAll, beforeAll, expect, test } from 'vitest';
+import { isValid } from '../../../broker/client/verification.ts';
 import { typeIn } from '../../fakes/commands/terminal.ts';
 import { type RunningInstance, startInstance } from '../../fakes/instance/instance.ts';
 import { PAYMENTS, refusal, workload } from '../../fakes/instance/instance-clients.ts';
@@ -75,7 +76,7 @@ test("a key's page shows its own waiting requests, quorums, windows and budgets"
   await askAndVote('release/code', MARKUP, 'eve');
   await askAndVote('release/docs', 'another key', 'sue');
   for (let i = 0; i < 4; i++)
-    await payments.verify({ ...request('release/code', 'x'), signature: Buffer.alloc(64, 1) });
+    await isValid(payments.verify({ ...request('release/code', 'x'), signature: Buffer.alloc(64, 1) }));
 
   await opened.go('/key?name=release/code');
   await opened.checkLayouts('key-controls');

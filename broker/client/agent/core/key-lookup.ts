@@ -5,6 +5,11 @@ import { LastmileError } from '../../transport/errors.ts';
 
 type Limits = Pick<CallOptions, 'signal' | 'deadlineMs'>;
 
+/** Callers pass the options of a key use, of which `watchKeys` would refuse the rest. */
+function onlyLimits({ signal, deadlineMs }: Limits): Limits {
+  return { ...(signal && { signal }), ...(deadlineMs !== undefined && { deadlineMs }) };
+}
+
 /** False for a pool key that this workload has not claimed, or has released. No service lists such a key. */
 export function isShown({ pool }: UsableKey): boolean {
   return pool === undefined || pool.state === 'claimed';
@@ -12,7 +17,7 @@ export function isShown({ pool }: UsableKey): boolean {
 
 /** @throws LastmileError */
 export async function lookUpKey(client: LastmileClient, key: string, limits: Limits): Promise<WatchedKey> {
-  for await (const { keys } of client.watchKeys({ ...limits, keys: [key], passive: true })) {
+  for await (const { keys } of client.watchKeys({ ...onlyLimits(limits), keys: [key], passive: true })) {
     if (keys[0] !== undefined) return keys[0];
     throw new LastmileError('POLICY_DENIED', 'the key does not exist, or no rule lets this workload use it', {
       code: 'PERMISSION_DENIED',
@@ -31,7 +36,7 @@ export async function acknowledgeNext(
   if (needs !== undefined || !versions.some(({ state }) => state === 'pre-activation')) return;
   // A failure only delays the rotation until the next attempt, so it must not fail the client's request.
   await client
-    .watchKeys({ ...limits, keys: [key] })
+    .watchKeys({ ...onlyLimits(limits), keys: [key] })
     .next()
     .catch(() => undefined);
 }

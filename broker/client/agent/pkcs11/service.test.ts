@@ -299,6 +299,8 @@ describe('operations', () => {
     for (const [signature, result] of [
       [Buffer.alloc(64, 7), 'OK'],
       [Buffer.alloc(64), 'SIGNATURE_INVALID'],
+      // The fake leaves versions untried for this one.
+      [Buffer.alloc(64, 8), 'DEVICE_ERROR'],
       [Buffer.alloc(63, 7), 'SIGNATURE_LEN_RANGE'],
     ] as const) {
       await rpc.ok('VerifyInit', session, ECDSA, key);

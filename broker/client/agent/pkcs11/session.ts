@@ -1,6 +1,7 @@
 /** Runs the search, digest, sign, verify, random and key operations of one PKCS#11 session. */
 
 import type { CallOptions, LastmileClient } from '../../client.ts';
+import { isValid } from '../../verification.ts';
 import type { Agent } from '../core/agent.ts';
 import { getAttributes, readTemplate } from './attributes.ts';
 import { fail } from './errors.ts';
@@ -135,12 +136,12 @@ export class Session {
     if (signature.length !== input.outputBytes)
       fail('SIGNATURE_LEN_RANGE', `the signature must have ${input.outputBytes} bytes`);
     const signed = { key: key!.key, version: key!.version, ...input.finish(), signature };
-    return this.#call(`verify with ${signed.key}`, (client, options) => client.verify(signed, options)).then(
-      ({ valid }) => {
-        if (!valid) fail('SIGNATURE_INVALID', `the signature is not valid for ${signed.key}`);
-        return [];
-      },
-    );
+    return this.#call(`verify with ${signed.key}`, (client, options) =>
+      isValid(client.verify(signed, options)),
+    ).then((valid) => {
+      if (!valid) fail('SIGNATURE_INVALID', `the signature is not valid for ${signed.key}`);
+      return [];
+    });
   }
 
   async random(request: Reader): Promise<Reply> {

@@ -34,6 +34,9 @@ export async function runBatch(
     throw new Refusal('`partial_failure_response_code` must be an HTTP status that has a body, such as 200');
   if (items.some(({ reference }) => typeof (reference ?? '') === 'object'))
     throw new Refusal('`reference` must not be a list or an object');
+  if (items.some(({ reference }) => typeof reference === 'number' && !Number.isSafeInteger(reference))) {
+    throw new Refusal('`reference` is a number that JSON may round: write it as a string');
+  }
   const inherited = names.filter((name) => !OWN.includes(name));
   const results: object[] = [];
   const failures: { status: number; error: string }[] = [];

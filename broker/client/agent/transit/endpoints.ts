@@ -10,6 +10,7 @@ import {
   usesRsaKey,
 } from '../../../proto/algorithms.ts';
 import type { CallOptions, LastmileClient, LogPosition, SignInput } from '../../client.ts';
+import { isValid } from '../../verification.ts';
 import { lookUpKey } from '../core/key-lookup.ts';
 import type { BatchStyle } from './batch.ts';
 import type { KeyReaders } from './key-readers.ts';
@@ -187,11 +188,11 @@ async function verify(call: TransitCall): Promise<object> {
     if (parameters.choice('prehashed', ['true', 'false']) === 'true')
       throw new Refusal('an HMAC covers the whole `input`: omit `prehashed`');
     const { version, bytes: mac } = parameters.versioned('hmac');
-    return { valid: (await client.verifyMac({ ...macInput(call), version, mac }, options)).valid };
+    return { valid: await isValid(client.verifyMac({ ...macInput(call), version, mac }, options)) };
   }
   const { version, bytes: signature } = parameters.versioned('signature', signatureEncoding(call));
   const input = await signInput(call, version, true);
-  return { valid: (await client.verify({ ...input, signature }, options)).valid };
+  return { valid: await isValid(client.verify({ ...input, signature }, options)) };
 }
 
 function macInput(call: TransitCall): { key: string; algorithm: string; message: Buffer } {

@@ -12,6 +12,7 @@ import {
   LastmileError,
   type LastmileReason,
 } from '../../client.ts';
+import { assertValid } from '../../verification.ts';
 import { TRANSIT } from './service.ts';
 
 const KEYS = {
@@ -300,6 +301,7 @@ describe('bad input', () => {
     ['encrypt/k', { batch_input: [] }, 400, 'list of 1 to 1000 objects'],
     ['encrypt/k', { batch_input: [{ plaintext: input }, null] }, 400, 'list of 1 to 1000 objects'],
     ['encrypt/k', { batch_input: [{ reference: [] }] }, 400, '`reference` must not be'],
+    ['encrypt/k', '{"batch_input":[{"reference":9007199254740993}]}', 400, 'write it as a string'],
     ['encrypt/k', { batch_input: [{}], partial_failure_response_code: 204 }, 400, 'must be an HTTP status'],
     ['encrypt/k', { plaintext: input, encryption_context: { a: 1 } }, 400, 'object of strings'],
     ['encrypt/k', { plaintext: input, encryption_context: 'secret' }, 400, 'must be a JSON object'],
@@ -429,4 +431,13 @@ it.each([
   onTestFinished(() => void vi.unstubAllEnvs());
   vi.stubEnv('VAULT_CLIENT_TIMEOUT', given);
   expect(TRANSIT.variables('/socket')).toMatchObject({ VAULT_CLIENT_TIMEOUT: expected });
+});
+
+it.each(['signature', 'hmac'])('calls no `%s` invalid after an unfinished search', async (field) => {
+  const refuse = async ({ version }: KeyRef) =>
+    assertValid('MAC', { valid: false, version: 1, versionsUntried: version === 2 });
+  const { send } = await start([], { verify: refuse, verifyMac: refuse });
+  const verify = (version: number) => send('verify/ed', { input: 'aGk=', [field]: `vault:v${version}:+/8=` });
+  expect(await verify(1)).toMatchObject({ status: 200, data: { valid: false } });
+  expect(await verify(2)).toMatchObject({ status: 400, reason: 'VERIFICATION_INCOMPLETE' });
 });

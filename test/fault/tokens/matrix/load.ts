@@ -3,6 +3,7 @@
 import { createPublicKey, type KeyObject, verify } from 'node:crypto';
 import { setTimeout as pause } from 'node:timers/promises';
 import { type LastmileClient, LastmileError } from '../../../../broker/client/client.ts';
+import { isValid } from '../../../../broker/client/verification.ts';
 
 /** The audit log's operations, with the example keys of `lastmile init`. */
 export const KEYS = {
@@ -121,7 +122,7 @@ export class SteadyLoad {
       case 'verify-mac': {
         const isForged = round % 3 === 0;
         const claimed = { key, mac, message: isForged ? Buffer.from('forged') : message };
-        return (await client.verifyMac(claimed, IN_TIME)).valid !== isForged;
+        return (await isValid(client.verifyMac(claimed, IN_TIME))) !== isForged;
       }
     }
   }
