@@ -24,7 +24,7 @@ export interface FullPathKey {
 export const FULL_PATH_KEYS = [
   { key: 'payments/bench/es256', algorithm: 'ES256', verify: 'always' },
   { key: 'payments/bench/es256-unverified', algorithm: 'ES256', verify: 'never' },
-  { key: 'payments/bench/ed25519', algorithm: 'Ed25519', verify: 'always' },
+  { key: 'payments/bench/ed25519', algorithm: 'Ed25519', verify: 'always', tokens: ['a', 'b'] },
   { key: 'payments/bench/rs256', algorithm: 'RS256', verify: 'always' },
   { key: 'payments/bench/a256gcm', algorithm: 'A256GCM', verify: 'always' },
   { key: 'payments/bench/es384', algorithm: 'ES384', verify: 'always' },

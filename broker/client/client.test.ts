@@ -242,7 +242,11 @@ describe('LastmileClient', () => {
       algorithms: ['ES256'],
       otherJwks: ['{"kty":"OKP"}'],
     });
-    await expect(client.getPublicKey({ key: 'k' })).resolves.toEqual({
+    await expect(client.getPublicKey({ key: 'k' })).rejects.toMatchObject({
+      reason: 'REQUEST_INVALID',
+      message: expect.stringContaining('k@1 has 2 key pairs'),
+    });
+    await expect(client.getPublicKey({ key: 'k', all: true })).resolves.toEqual({
       pem: 'PEM',
       jwk: { kty: 'EC' },
       kid: 'x',

@@ -450,20 +450,24 @@ export class LastmileClient implements AsyncDisposable {
   }
 
   /**
-   * Returns a key's public key. If the tokens cannot replicate the key, each holds its own key pair and any of them may
-   * sign. A verifier then needs `jwk` and all of `otherJwks`.
+   * Returns a key's public key. A version with a key pair on each token needs `all`, or else gives REQUEST_INVALID.
    */
   async getPublicKey(input: PublicKeyInput, options: CallOptions = {}): Promise<PublicKey> {
     checkCall('getPublicKey', input, options);
     const response = await this.#transport.unary(GET_PUBLIC_KEY, input as GetPublicKeyRequest, options);
-    const { nextVersion, nextJwks, activeVersions, needs, mayConfirm } = response;
+    const { nextVersion, nextJwks, activeVersions, needs, mayConfirm, otherJwks } = response;
+    if (otherJwks.length > 0 && input.all !== true) {
+      throw invalidRequest(
+        `${input.key}@${response.version} has ${otherJwks.length + 1} key pairs, one on each token, so one public key verifies only some of its signatures: use getKeySet, or set all`,
+      );
+    }
     return {
       pem: response.pem,
       jwk: readJwk(response.jwk),
       kid: response.kid,
       version: response.version,
       algorithms: response.algorithms,
-      otherJwks: response.otherJwks.map(readJwk),
+      otherJwks: otherJwks.map(readJwk),
       next: nextVersion === 0 ? undefined : { version: nextVersion, jwks: nextJwks.map(readJwk) },
       ...(activeVersions?.length > 0 && { activeVersions, needs, mayConfirm }),
     };

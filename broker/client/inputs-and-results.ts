@@ -167,7 +167,7 @@ export interface PublicKey extends Pick<WatchedKey, 'needs' | 'mayConfirm'> {
   readonly kid: string;
   readonly version: number;
   readonly algorithms: readonly string[];
-  /** The other public keys, if each token holds its own key pair. Any of them may have signed. */
+  /** With `all`, the other public keys, if each token holds its own key pair. Any of them may have signed. */
   readonly otherJwks: readonly Readonly<Record<string, unknown>>[];
   /** The upcoming version and its public keys. Undefined if none is prepared or the request pinned a version. */
   readonly next: { readonly version: number; readonly jwks: readonly PublicKey['jwk'][] } | undefined;
@@ -177,7 +177,7 @@ export interface PublicKey extends Pick<WatchedKey, 'needs' | 'mayConfirm'> {
 export interface PublicKeyInput extends KeyRef, Pick<WatchOptions, 'accepts' | 'passive'> {
   /** Names a store of certificates. A rotation beyond this version waits until the same holder requests the next one. */
   readonly holder?: string;
-  /** Puts every public key in `pem`, if each token holds its own key pair. */
+  /** Accepts a version with a key pair on each token, and puts every public key in `pem`. */
   readonly all?: boolean;
   /** Declares that your verifier also accepts `next`, so a rotation need not wait for it. Not allowed with `version`. */
   readonly withNext?: boolean;

@@ -15,6 +15,8 @@ import { lastmileLine } from '../common/command-hint.ts';
 import { toOperatorFailure } from '../common/errors/adapter-failure.ts';
 import { Failure } from '../common/errors/failure.ts';
 import { SerialWork } from '../common/serial-work.ts';
+import type { KeyChanges } from '../state/encodings/key-changes.ts';
+import type { Freezes } from '../state/freezes.ts';
 import {
   afterNarrowing,
   exposesWrappedKeys,
@@ -59,6 +61,7 @@ import {
   nextHolders,
   singleTokenStep,
   spareTokens,
+  type TokenPreferences,
   tokensFor,
 } from './tokens-for-key.ts';
 import type { UnfinishedObjects } from './unfinished-objects.ts';
@@ -79,7 +82,7 @@ interface Numbering {
 }
 
 interface Placement {
-  /** Adds the `spareTokens` to the holders. */
+  /** Adds the `spareTokens` to the holders, unless they are named. */
   readonly spread?: boolean | undefined;
 }
 
@@ -99,6 +102,7 @@ export class KeyAdministration {
   readonly #shared: OtherBrokers | undefined;
   readonly #unfinished: UnfinishedObjects | undefined;
   readonly #unknown: VersionNumbers | undefined;
+  readonly #preferences: TokenPreferences;
   #isSweeping = false;
   readonly #work = new SerialWork();
 
@@ -112,6 +116,7 @@ export class KeyAdministration {
     shared?: OtherBrokers,
     unfinished?: UnfinishedObjects,
     unknown?: VersionNumbers,
+    freezes?: Pick<Freezes, 'isFrozen'>,
   ) {
     this.#catalog = catalog;
     this.#place = {
@@ -126,6 +131,10 @@ export class KeyAdministration {
     this.#shared = shared;
     this.#unfinished = unfinished;
     this.#unknown = unknown;
+    this.#preferences = {
+      isFrozen: ({ name }) => freezes?.isFrozen('token', name) === true,
+      peersWith: ({ knownSerial = '' }) => shared?.peersWith(knownSerial) ?? 0,
+    };
   }
 
   /** Removes the objects that interrupted operations left on tokens; `warnings` names the rest. Never rejects. */
@@ -210,16 +219,16 @@ export class KeyAdministration {
     });
   }
 
-  /** Creates a `pre-activation` version. Empty `tokens` or `algorithm` keep the current ones. See `checkNext`. */
+  /** Creates a `pre-activation` version. Empty `tokens` keep the current ones. See `checkNext`. */
   async prepareNext(
     name: string,
     tokens: readonly string[],
-    algorithm = '',
+    changes: Omit<KeyChanges, 'tokens'> = {},
     recheck?: () => void,
   ): Promise<KeyVersion> {
     await this.#lookForVersions(name);
     return this.#serialize(async () => {
-      const { next, holders } = this.checkNext(name, tokens, algorithm);
+      const { next, holders } = this.checkNext(name, { ...changes, tokens });
       return this.#generate(next, holders, 'pre-activation', recheck);
     });
   }
@@ -230,23 +239,24 @@ export class KeyAdministration {
    */
   checkNext(
     name: string,
-    tokens: readonly string[],
-    algorithm = '',
+    changes: KeyChanges = {},
     { spread }: Placement = {},
   ): { readonly next: NewKeyRequest; readonly holders: readonly TokenAdapter[] } {
-    const newest = requireRotatable(this.#catalog, name, algorithm);
-    const next = nextKey(newest, algorithm);
-    const holders = tokensFor(name, this.#keys, tokens, () => nextHolders(newest, next, this.#keys));
+    const { tokens = [] } = changes;
+    const newest = requireRotatable(this.#catalog, name, changes);
+    const next = nextKey(newest, changes);
+    const usual = (): readonly string[] => nextHolders(newest, next, this.#keys, this.#preferences);
+    const holders = tokensFor(name, this.#keys, tokens, usual);
     requireAlgorithmSupport(next, holders);
-    if (spread !== true) return { next, holders };
-    // Each further token would add a public key, which certificates and pinning verifiers do not expect.
-    if (needsKeyPerToken(next.spec)) return { next, holders };
+    if (spread !== true || tokens.length > 0) return { next, holders };
     return { next, holders: [...holders, ...spareTokens(next, holders, this.#keys)] };
   }
 
   /** An empty `algorithm` keeps that of the active version. */
   checkNextLogKey(token: string, algorithm = ''): readonly [NewKeyRequest, readonly TokenAdapter[]] {
-    const next = nextKey(templateVersion(this.#catalog.versions(this.#place.logKey))!, algorithm);
+    const newest = templateVersion(this.#catalog.versions(this.#place.logKey));
+    if (newest === undefined) throw new Error('the log has no key to rotate');
+    const next = nextKey(newest, algorithm === '' ? {} : { algorithm });
     checkLogKeySettings(next);
     const tokens = tokensFor(next.name, this.#keys, [token]);
     requireAlgorithmSupport(next, tokens);
@@ -334,10 +344,11 @@ export class KeyAdministration {
   async #create(options: CreateKeyOptions, recheck?: () => void): Promise<KeyVersion> {
     const request = checkNewKey(this.#place, options, options.modulusBits === 0 ? 2048 : options.modulusBits);
     checkPoolKeyType(request);
+    const usual = (): readonly string[] => defaultTokens(request, this.#keys, this.#preferences);
     const tokens =
       request.name === this.#place.logKey
         ? [this.#logKeyToken(request, options.tokens)]
-        : tokensFor(request.name, this.#keys, options.tokens, () => defaultTokens(request, this.#keys));
+        : tokensFor(request.name, this.#keys, options.tokens, usual);
     requireAlgorithmSupport(request, tokens);
     return this.#generate(request, tokens, 'active', recheck);
   }

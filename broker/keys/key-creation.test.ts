@@ -65,14 +65,14 @@ it('a creation that may have been stored withdraws no public key', async () => {
 
 describe('successful key creation', () => {
   it.each(['ES256', 'ES512', 'Ed25519', 'ML-DSA-65', 'PS256', 'HS384', 'A256GCM'] as const)(
-    'creates %s on every token, and self-tests it before storing it in the catalog',
+    'creates %s on every named token, and self-tests it before storing it in the catalog',
     async (algorithm) => {
       const add = vi.spyOn(fixture.catalog, 'add').mockImplementation(async (version) => {
         expect(fixture.log.of('key-proof')).toHaveLength(2);
         add.mockRestore();
         await fixture.catalog.add(version);
       });
-      const version = await create({ algorithms: [algorithm] });
+      const version = await create({ algorithms: [algorithm], tokens: ['one', 'two'] });
       expect(version).toMatchObject({
         version: 1,
         purpose: FACTS[algorithm].purpose,

@@ -22,6 +22,8 @@ import type { Step } from '../common/alarms/remedy.ts';
 import { remedyMetadata } from '../common/alarms/remedy-text.ts';
 import { lastmile, lastmileLine } from '../common/command-hint.ts';
 import { Failure } from '../common/errors/failure.ts';
+import type { KeyChanges } from '../state/encodings/key-changes.ts';
+import { isRolledBack } from '../state/tables/key-rows.ts';
 import { FACTS } from './algorithms.ts';
 import type { ExistingOptions } from './existing-object.ts';
 import type { KeyCatalog, KeyVersion, Verification } from './key-catalog.ts';
@@ -51,7 +53,7 @@ export interface KeyOptions {
 }
 
 export interface CreateKeyOptions extends KeyOptions {
-  /** Token names; empty for all tokens. */
+  /** Token names; empty for `defaultTokens`. */
   readonly tokens: readonly string[];
   /** 0 means 2048. */
   readonly modulusBits: number;
@@ -157,14 +159,15 @@ export function refusePoolKeyRotation(name: string): void {
 export function requireRotatable(
   catalog: Pick<KeyCatalog, 'versions' | 'logKey'>,
   name: string,
-  algorithm = '',
+  changes: KeyChanges = {},
 ): KeyVersion {
-  const newest = templateVersion(catalog.versions(name), algorithm);
+  const newest = templateVersion(catalog.versions(name), changes.algorithm);
   if (newest === undefined || isLogKeyName(name, catalog.logKey)) {
     throw invalid('there is no such workload key');
   }
   refusePoolKeyRotation(name);
-  if (algorithm !== '') checkRenewalCaAlgorithm(name, algorithm);
+  const algorithm = changes.algorithms?.join() ?? changes.algorithm;
+  if (algorithm !== undefined) checkRenewalCaAlgorithm(name, algorithm);
   if (newest.state === 'pre-activation') {
     throw new Failure('CONFLICT', `${newest.id} is prepared already, and not active yet`, {
       because: 'key-state',
@@ -174,18 +177,33 @@ export function requireRotatable(
 }
 
 /**
- * Returns the version that the next one inherits from, normally the newest. After an abandoned algorithm switch it is
- * the active one, unless `algorithm` names the other. With no active version, it is the last that had `algorithm`.
+ * Returns the version that the next one inherits from, normally the newest. After a rolled-back change of settings it
+ * is the active one. So it is after an abandoned change of algorithm or checks, unless `algorithm` names one of the
+ * newest. With no active version, the last that had `algorithm` stands in for it.
  */
 export function templateVersion(versions: readonly KeyVersion[], algorithm = ''): KeyVersion | undefined {
   const newest = newestOwn(versions);
+  const hasAlgorithm = ({ algorithms }: KeyVersion): boolean => algorithms.some((one) => one === algorithm);
   const inUse =
     versions.findLast(({ state }) => state === 'active') ??
-    versions.findLast(({ algorithms }) => algorithms.some((one) => one === algorithm));
-  if (inUse === undefined || newest?.state === 'pre-activation') return newest;
-  return newest?.algorithms.every((one) => one === algorithm || inUse.algorithms.includes(one))
-    ? newest
-    : inUse;
+    versions.findLast((version) => hasAlgorithm(version) && !isRolledBack(version));
+  if (newest === undefined || inUse === undefined || newest.state === 'pre-activation') return newest;
+  if (isRolledBack(newest)) return settingsText(newest) === settingsText(inUse) ? newest : inUse;
+  if (hasAlgorithm(newest)) return newest;
+  if (!hasSameChecks(newest, inUse)) return inUse;
+  return newest.algorithms.every((one) => inUse.algorithms.includes(one)) ? newest : inUse;
+}
+
+export function hasSameChecks(one: KeyVersion, other: KeyVersion): boolean {
+  return one.verify === other.verify && one.rawSigning === other.rawSigning;
+}
+
+function settingsText({ algorithms, spec, verify, rawSigning }: KeyVersion): string {
+  return JSON.stringify([algorithms, rsaBitsOf(spec), verify, rawSigning]);
+}
+
+function rsaBitsOf(spec: KeySpec): number | undefined {
+  return spec.type === 'rsa' ? spec.modulusBits : undefined;
 }
 
 /** Returns the newest version, passing over adopted ones: they neither shape the next version nor hide a prepared one. */
@@ -209,18 +227,54 @@ export function checkImportedNext(
   return { name, ...settings };
 }
 
-/** An empty `algorithm` keeps the current one. @throws Failure REQUEST_INVALID */
-export function nextKey(newest: KeyVersion, algorithm: string): NewKeyRequest {
-  const { name, purpose, algorithms, spec, verify, rawSigning } = newest;
-  const same = { name, purpose, algorithms, spec, verify, rawSigning };
-  if (algorithm === '' || algorithms.some((one) => one === canonicalAlgorithmName(algorithm))) return same;
-  if (purpose !== 'sign') throw invalid('only a signing key can switch to another algorithm');
-  const modulusBits = spec.type === 'rsa' ? spec.modulusBits : 2048;
-  // Reset `verify`, because the new algorithm may not allow `sampled` or `never`.
-  return {
-    ...same,
-    ...settingsFrom({ purpose, algorithms: [algorithm], verify: '', rawSigning }, modulusBits),
-  };
+/** Applies `changes`, apart from the tokens, under the rules for a new key. @throws Failure REQUEST_INVALID */
+export function nextKey(newest: KeyVersion, changes: KeyChanges): NewKeyRequest {
+  const { name, purpose, spec } = newest;
+  const algorithms = nextAlgorithms(newest, changes);
+  const isSwitch = !isSameSet(algorithms, newest.algorithms);
+  const { modulusBits, rawSigning = newest.rawSigning } = changes;
+  // The new algorithm may not allow `sampled` or `never`.
+  const verify = changes.verify ?? (isSwitch ? '' : newest.verify);
+  const settings = settingsFrom(
+    { purpose, algorithms, verify, rawSigning, modulusBits },
+    modulusBits ?? rsaBitsOf(spec) ?? 2048,
+  );
+  // An imported MAC key may be longer than its algorithm needs.
+  const keepsSpec = !isSwitch && modulusBits === undefined;
+  return { name, ...settings, ...(keepsSpec && { spec }) };
+}
+
+function nextAlgorithms(newest: KeyVersion, { algorithm, algorithms }: KeyChanges): readonly string[] {
+  if (algorithms !== undefined) return algorithms;
+  if (algorithm === undefined) return newest.algorithms;
+  const isKept = newest.algorithms.some((one) => one === canonicalAlgorithmName(algorithm));
+  return isKept ? newest.algorithms : [algorithm];
+}
+
+export function isSameSet(some: readonly string[], others: readonly string[]): boolean {
+  return new Set(some).symmetricDifference(new Set(others)).size === 0;
+}
+
+/** Describes a change that the version lacks, completing "it is …". Compares tokens only if `holders` names its own. */
+export function unmetChange(
+  version: KeyVersion,
+  changes: KeyChanges,
+  holders?: readonly string[],
+): string | undefined {
+  const { tokens, modulusBits, verify, rawSigning } = changes;
+  const algorithms = nextAlgorithms(version, changes);
+  if (!isSameSet(algorithms, version.algorithms)) {
+    return `for ${version.algorithms.join(', ')}, not for ${algorithms.join(', ')}`;
+  }
+  if (modulusBits !== undefined && modulusBits !== rsaBitsOf(version.spec)) {
+    return `not an RSA key of ${modulusBits} bits`;
+  }
+  if (verify !== undefined && verify !== version.verify) return `not in the verify mode ${verify}`;
+  if (rawSigning !== undefined && rawSigning !== version.rawSigning) {
+    return rawSigning ? 'closed to raw signing' : 'open to raw signing';
+  }
+  if (tokens === undefined || holders === undefined || isSameSet(tokens, holders)) return undefined;
+  return `not on exactly the tokens ${tokens.join(', ')}`;
 }
 
 /** @throws Failure REQUEST_INVALID */

@@ -42,6 +42,8 @@ export interface OtherBrokers {
   adopt(version: KeyVersion, follows?: number, recheck?: () => void): Promise<KeyVersion>;
   requireLost(name: string): Promise<void>;
   requireGone(serial: string): Promise<void>;
+  /** Counts those that have the token, according to their heartbeats. */
+  peersWith(serial: string): number;
 }
 
 type ProvenKeys = Pick<TokenKeys, 'tokenOf' | 'bindings' | 'report' | 'isUntested'>;

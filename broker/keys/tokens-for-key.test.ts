@@ -1,7 +1,10 @@
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
 import { KeyUseFixture } from '../../test/fakes/key-use/key-use-fixture.ts';
 import type { FakeToken } from '../../test/fakes/tokens/fake-token.ts';
+import { KeyAdministration } from './key-administration.ts';
 import type { KeyVersion } from './key-catalog.ts';
+import { Regions } from './regions/regions.ts';
+import { defaultTokens } from './tokens-for-key.ts';
 
 let fixture: KeyUseFixture;
 let [soft, a, b] = [] as unknown as [FakeToken, FakeToken, FakeToken];
@@ -43,9 +46,11 @@ describe('a software token alongside an HSM', () => {
     'does not create the key %s on the software token just because the HSMs are down or lack the algorithm',
     async (key) => {
       for (const token of [a, b]) token.setState('down');
-      await expect(fixture.create(key, 'Ed25519')).rejects.toMatchObject({ reason: 'TOKEN_UNREACHABLE' });
+      await expect(fixture.create(key, 'Ed25519', { tokens: [] })).rejects.toMatchObject({
+        reason: 'TOKEN_UNREACHABLE',
+      });
       for (const token of [a, b]) Object.assign(token.info, { algorithms: ['ES256'] });
-      await expect(fixture.create(key, 'Ed25519')).rejects.toMatchObject({
+      await expect(fixture.create(key, 'Ed25519', { tokens: [] })).rejects.toMatchObject({
         message: expect.stringMatching(
           /soft is a software token.*only if the request names it.*token a .*does not support it/,
         ),
@@ -92,7 +97,7 @@ describe('default token selection', () => {
 
   it.each([
     ['ES256', ['a']],
-    ['Ed25519', ['a', 'b']],
+    ['A256GCM', ['a', 'b']],
   ])(
     'creates an %s key on the tokens %j when one token can replicate only AES keys',
     async (algorithm, expected) => {
@@ -105,4 +110,68 @@ describe('default token selection', () => {
     override(b, { keyWrap: { unwraps: ['aes'] } });
     expect(await create('ES256')).toEqual(['a']);
   });
+});
+
+describe.each(['Ed25519', 'ML-DSA-65'])('%s, which cannot be replicated', (algorithm) => {
+  const switchTo = async (next: string) =>
+    names(await fixture.administration.prepareNext('app/k', [], { algorithm: next }));
+
+  it('goes on one token, and stays there', async () => {
+    expect(await create(algorithm)).toEqual(['a']);
+    expect(fixture.administration.checkNext('app/k', {}, { spread: true }).holders).toEqual([a]);
+  });
+
+  it('stays on several tokens that were named, also under another such algorithm', async () => {
+    expect(await create(algorithm, 'a', 'b')).toEqual(['a', 'b']);
+    expect(fixture.administration.checkNext('app/k').holders).toEqual([a, b]);
+    expect(await switchTo('ML-DSA-44')).toEqual(['a', 'b']);
+  });
+
+  it('gets one of the tokens of a replicated key that switches to it', async () => {
+    await create('ES256');
+    Object.assign(a.info, { algorithms: ['ES256'] });
+    expect(await switchTo(algorithm)).toEqual(['b']);
+  });
+
+  it('avoids a token that is down', async () => {
+    a.setState('down');
+    expect(await create(algorithm)).toEqual(['b']);
+  });
+
+  it('avoids a frozen token', async () => {
+    const { catalog, keys, encryptions } = fixture;
+    const freezes = { isFrozen: (_kind: string, name: string) => name === 'a' };
+    const none = undefined;
+    const administration = new KeyAdministration(
+      catalog,
+      keys,
+      encryptions,
+      'lastmile/log',
+      none,
+      none,
+      none,
+      none,
+      freezes,
+    );
+    const options = { key: 'app/k', purpose: '', algorithms: [algorithm], verify: '', modulusBits: 0 };
+    expect(names(await administration.create({ ...options, tokens: [] }))).toEqual(['b']);
+  });
+
+  it('prefers the token that most members reach, and then one in its own region', async () => {
+    const request = await fixture.create('app/k', algorithm, { tokens: [] });
+    const chosen = (peersWith: (token: object) => number) =>
+      defaultTokens(request, fixture.keys, { isFrozen: () => false, peersWith });
+    expect(chosen((token) => Number(token === b))).toEqual(['b']);
+    Object.assign(b, { region: 'eu' });
+    fixture.keys.regions = new Regions('eu');
+    expect(chosen(() => 0)).toEqual(['b']);
+    expect(chosen((token) => Number(token === a))).toEqual(['a']);
+  });
+});
+
+it('keeps one token when a key switches to a type that its tokens cannot wrap', async () => {
+  await create('ES256');
+  override(b, { keyWrap: { wraps: ['ec'] } });
+  const { holders } = fixture.administration.checkNext('app/k', { algorithm: 'RS256' });
+  expect(holders).toEqual([a]);
 });

@@ -10,6 +10,7 @@ import { Failure } from '../common/errors/failure.ts';
 import { Blocked, tokenBlocker } from './blockers/blocker.ts';
 import type { KeyVersion } from './key-catalog.ts';
 import type { NewKeyRequest } from './new-key-request.ts';
+import { distinctPublicKeys } from './public-keys.ts';
 import type { Regions } from './regions/regions.ts';
 import { holdersOf } from './replicas.ts';
 import type { TokenKeys } from './token-keys.ts';
@@ -17,6 +18,13 @@ import type { TokenKeys } from './token-keys.ts';
 interface Tokens {
   readonly tokens: readonly TokenAdapter[];
   readonly regions: Regions;
+}
+
+/** What decides which token gets a key that cannot be replicated. */
+export interface TokenPreferences {
+  readonly isFrozen: (token: TokenAdapter) => boolean;
+  /** Counts the cluster's other members that have the token. */
+  readonly peersWith: (token: TokenAdapter) => number;
 }
 
 /**
@@ -72,39 +80,76 @@ export function singleTokenStep(request: NewKeyRequest, state: 'active' | 'pre-a
   };
 }
 
-/** Names the `ableTokens` that can replicate the key to each other, or else the first alone. */
-export function defaultTokens(request: NewKeyRequest, keys: Tokens): readonly string[] {
-  const { spec } = request;
-  const able = ableTokens(request, keys);
-  if (needsKeyPerToken(spec)) return able.map((token) => token.name);
-  const wrapping = able.filter((token) => canReplicate(token, spec));
-  return (wrapping.length > 1 ? wrapping : able.slice(0, 1)).map((token) => token.name);
+/** Names the `ableTokens` that can replicate the key to each other, or else the best one alone. */
+export function defaultTokens(
+  request: NewKeyRequest,
+  keys: Tokens,
+  preferences: TokenPreferences,
+): readonly string[] {
+  const replicating = replicatingTokens(request, keys);
+  if (replicating.length > 1) return replicating.map(({ name }) => name);
+  return bestTokens(ableTokens(request, keys), 1, keys.regions, preferences);
+}
+
+function replicatingTokens(request: NewKeyRequest, keys: Tokens): readonly TokenAdapter[] {
+  return ableTokens(request, keys).filter((token) => canReplicate(token, request.spec));
 }
 
 function canReplicate(token: TokenAdapter, spec: NewKeyRequest['spec']): boolean {
+  if (needsKeyPerToken(spec)) return false;
   const wrap = profileOf(token)?.keyWrap;
   if (wrap === undefined) return true;
   return wrap.aesKwp !== undefined && [wrap.wraps, wrap.unwraps].every((types) => types.includes(spec.type));
 }
 
+/** Prefers a token that is usable now, then one that more members reach, then a near one, then the configured order. */
+function bestTokens(
+  tokens: readonly TokenAdapter[],
+  count: number,
+  regions: Regions,
+  { isFrozen, peersWith }: TokenPreferences,
+): readonly string[] {
+  const isUsable = (token: TokenAdapter): number => Number(isServing(token) && !isFrozen(token));
+  const isNear = (token: TokenAdapter): number => Number(token.region === regions.own);
+  return tokens
+    .toSorted((a, b) => isUsable(b) - isUsable(a) || peersWith(b) - peersWith(a) || isNear(b) - isNear(a))
+    .slice(0, count)
+    .map(({ name }) => name);
+}
+
 /**
- * Names the tokens for the version after `newest`. A clone adds a token only if the broker can replicate the key there.
- * Otherwise the rotation would fail, or add a public key. @throws Failure as `holdersOf`
+ * Names the tokens for the version after `newest`. It keeps them all if the broker can replicate the key there.
+ * Otherwise neither a clone nor a new key type may add a public key, or make the rotation fail.
+ * @throws Failure as `holdersOf` and `ableTokens`
  */
 export function nextHolders(
   newest: KeyVersion,
-  { spec }: NewKeyRequest,
+  next: NewKeyRequest,
   keys: Pick<TokenKeys, 'tokens' | 'tokenOf' | 'regions'>,
+  preferences: TokenPreferences,
 ): readonly string[] {
+  const { spec } = next;
   const names = holdersOf(newest, keys);
-  if (names.length <= newest.madeWith) return names;
   const holders = keys.tokens.filter(({ name }) => names.includes(name));
-  if (!needsKeyPerToken(spec) && holders.every((token) => canReplicate(token, spec))) return names;
-  return keys.regions
-    .homes(newest.name, holders, false)
-    .toSorted((one, other) => Number(isServing(other)) - Number(isServing(one)))
-    .slice(0, newest.madeWith)
-    .map(({ name }) => name);
+  if (names.length < 2 || holders.every((token) => canReplicate(token, spec))) return names;
+  const keyPairs = distinctPublicKeys(newest).length;
+  const keepsKeyPairs = needsKeyPerToken(spec) && keyPairs > 1;
+  if (spec.type !== newest.spec.type && !keepsKeyPairs) {
+    return defaultTokens(next, { tokens: holders, regions: keys.regions }, preferences);
+  }
+  const count = needsKeyPerToken(spec) ? keyPairs : newest.madeWith;
+  if (names.length <= count) return names;
+  return bestTokens(keys.regions.homes(newest.name, holders, false), count, keys.regions, preferences);
+}
+
+/** Names the token of a version that is on only one because it cannot be replicated to the others. Otherwise empty. */
+export function soleToken(
+  { spec, objects: [only, second] }: KeyVersion,
+  keys: Pick<TokenKeys, 'tokens' | 'tokenOf'>,
+): string {
+  if (only === undefined || second !== undefined) return '';
+  if (keys.tokens.length < 2 || keys.tokens.every((token) => canReplicate(token, spec))) return '';
+  return keys.tokenOf(only.tokenSerial)?.name ?? '';
 }
 
 /**
@@ -116,16 +161,16 @@ export function spareTokens(
   holders: readonly TokenAdapter[],
   keys: Tokens,
 ): readonly TokenAdapter[] {
-  let usual: readonly string[];
+  let usual: readonly TokenAdapter[];
   try {
-    usual = defaultTokens(request, keys);
+    usual = replicatingTokens(request, keys);
   } catch (error) {
     // No token may generate this key.
     if (error instanceof Failure) return [];
     throw error;
   }
-  if (!holders.every(({ name }) => usual.includes(name))) return [];
-  const others = keys.tokens.filter((token) => usual.includes(token.name) && !holders.includes(token));
+  if (!holders.every((token) => usual.includes(token))) return [];
+  const others = usual.filter((token) => !holders.includes(token));
   // The replacement of a compromised version must not wait for a token that the key never had.
   return others.filter((token) => isServing(token) && token.info !== undefined);
 }

@@ -103,7 +103,7 @@ describe('requests without a pinned version', () => {
   });
 
   it('selects the active version that supports the requested algorithm', async () => {
-    await fixture.administration.prepareNext(KEYS.sign, [], 'ML-DSA-65');
+    await fixture.administration.prepareNext(KEYS.sign, [], { algorithm: 'ML-DSA-65' });
     expect(await failureOf(sign(0, 'ML-DSA-65'))).toMatchObject({ reason: 'REQUEST_INVALID' });
     await bring(KEYS.sign, 2, 'active');
     expect([(await sign(0)).version, (await sign(0, 'ML-DSA-65')).version]).toEqual([1, 2]);

@@ -318,3 +318,6 @@ export function awaitsKeyGeneration(path: string): boolean {
 export function maxDeadlineOf(path: string, configuredMs: number): number {
   return awaitsKeyGeneration(path) ? KEY_GENERATION_SECONDS * 1000 : configuredMs;
 }
+
+/** The `algorithm` of a request with `changes`. A broker that would ignore that field refuses this value. */
+export const WITH_KEY_CHANGES = 'upgrade the broker first';

@@ -65,6 +65,7 @@ export const REMOVALS: readonly Removal[] = [
     patterns: ['docs/reference/alarms.md#key-change-awaits-upgrade'],
     changelog: 'key-change-awaits-upgrade',
   },
+  { patterns: ['docs/reference/alarms.md#key-pair-on-single-token'], changelog: 'key-pair-on-single-token' },
   { patterns: ['exports lastmile: ./client'], changelog: 'lastmile/client' },
   { patterns: ['usage lastmile keys: usable', 'usage lastmile keys usable: *'], changelog: 'keys usable' },
   { patterns: ['usage lastmile audit impact: --not-in='], changelog: '--not-in' },

@@ -229,7 +229,7 @@ func main() {
   });
 
   test('there is no signer for a key that has a key pair on each token', async () => {
-    const signer = await signerOf('go/pairs', 'Ed25519');
+    const signer = await signerOf('go/pairs', 'Ed25519 --token a --token b');
     expect(await signer('first')).toContain('create the key with one --token');
   });
 

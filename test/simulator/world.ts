@@ -48,6 +48,7 @@ export interface KeyVersion {
   readonly state: string;
   readonly decryptOnly: boolean;
   readonly minDecryptVersion: number;
+  readonly verify: string;
 }
 
 /** A backup or disk snapshot, with the model's `order` when it was taken. */
@@ -259,14 +260,17 @@ export class World implements AsyncDisposable {
   /** Lists the versions that a broker shows, oldest first. */
   async versions(host: Host, key: string): Promise<KeyVersion[]> {
     const { response } = await this.deployment.network.call(host, 'operator', 'Admin.GetKey', { key });
-    const versions = (response?.versions ?? []).map(({ version, state, decryptOnly, minDecryptVersion }) => ({
-      decryptOnly,
-      minDecryptVersion,
-      key,
-      version,
-      name: `${key}@${version}`,
-      state: state.split(',')[0],
-    }));
+    const versions = (response?.versions ?? []).map(
+      ({ version, state, decryptOnly, minDecryptVersion, verify }) => ({
+        verify,
+        decryptOnly,
+        minDecryptVersion,
+        key,
+        version,
+        name: `${key}@${version}`,
+        state: state.split(',')[0],
+      }),
+    );
     for (const { version, state } of versions) {
       if (state === 'destroying' || state === 'destroyed') this.model.holdings.destroyed(key, version);
     }

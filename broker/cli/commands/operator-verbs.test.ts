@@ -54,7 +54,7 @@ describe('keys', () => {
     expect(run.out.endsWith('-----END PUBLIC KEY-----\n')).toBe(true);
   });
 
-  it('show lists each public key of a key that differs per token, and create warns about it', async () => {
+  it('show lists each public key of a key that differs per token, and create says where a key is', async () => {
     const pem = (name: string) => `-----BEGIN PUBLIC KEY-----\n${name}\n-----END PUBLIC KEY-----\n`;
     const replicas = ['a', 'b'].map((token) => ({
       serial: `0${token}`,
@@ -70,7 +70,9 @@ describe('keys', () => {
     for (const token of ['a', 'b']) expect(out).toContain(`\n${token}, kid kid-${token}:\n${pem(token)}`);
     shell.answers('CreateKey', { versions: [several], log: LOG });
     const argv = ['keys', 'create', 'payments/jwt', '--purpose', 'sign', '--algorithm', 'Ed25519'];
-    expect((await shell.run(argv)).err).toMatch(/payments\/jwt consists of 2 keys.*--format jwks.*--token/);
+    expect((await shell.run(argv)).err).toMatch(/payments\/jwt@1 has 2 key pairs.*--format jwks/);
+    shell.answers('CreateKey', { versions: [{ ...KEY, publicKeys: 1 }], log: LOG, soleToken: 'a' });
+    expect((await shell.run(argv)).err).toContain('cannot be replicated, so it is on one token, a,');
     shell.answers('CreateKey', { versions: [{ ...KEY, publicKeys: 1 }], log: LOG });
     expect((await shell.run(argv)).err).toBe('');
   });

@@ -2,7 +2,8 @@
 
 import type { Command } from 'commander';
 import { SshReader } from '../../../policy/load/ssh-key.ts';
-import type { LastmileClient } from '../../client/client.ts';
+import type { LastmileClient, PublicKey } from '../../client/client.ts';
+import { lastmile } from '../../common/command-hint.ts';
 import { CliError, EXIT } from '../../common/errors/cli-error.ts';
 import { sshKeyBlob } from '../../proto/ssh-format.ts';
 import { collect, optionalVersion } from '../input/arguments.ts';
@@ -20,11 +21,11 @@ import { rejectUnusedOptions } from '../shared/unused-options.ts';
 const OPTIONS = {
   ...KEY_VERSION,
   '--format <name>': {
-    help: 'output format; jwks and openssh include every public key if the key differs per token',
+    help: 'output format; jwks and openssh include every public key of a version that has several',
     choices: ['pem', 'jwk', 'jwks', 'openssh'],
     default: 'pem',
   },
-  '--all': "with --format pem: print every token's public key as a separate block",
+  '--all': 'with --format pem or --json: print every public key of a version that has several',
   '--with-next':
     'with --format jwks or openssh: include the next version; a rotation waits until you have fetched it',
   '--with-previous':
@@ -42,8 +43,7 @@ type Flags = FlagsOf<typeof OPTIONS> & ConnectionFlags;
 
 export function addPublicKey(program: Command, context: CliContext): void {
   commandsOf(program, context)('public-key', {
-    description:
-      'Print the public key of a key that you may use. A key that the tokens cannot replicate (Ed25519) is different on each token, and any of them may sign. Give verifiers all of them with --format jwks or --all.',
+    description: 'Print the public key of a key that you may use.',
     arguments: { '<key>': 'key name, such as payments/jwt' },
     options: OPTIONS,
     examples: [
@@ -58,8 +58,8 @@ export function addPublicKey(program: Command, context: CliContext): void {
       else if (!holdsSeveralKeys(flags)) requireOneVersion(flags, command);
     },
     run(client, { args: { key }, flags }) {
-      const fetchKeys = flags.withPrevious === true ? fetchKeySet : fetchVersion;
-      return fetchKeys(context, client, key, flags);
+      if (flags.withPrevious === true) return fetchKeySet(context, client, key, flags);
+      return fetchVersion(client, key, flags);
     },
     data: ({ content }) => Buffer.from(content),
     json: ({ about }, { args: { key } }) => ({ key, ...about }),
@@ -76,27 +76,19 @@ interface PublicKeys {
 const isOnlyJson = (flags: Flags): boolean => flags.json === true && flags.out === undefined;
 const holdsSeveralKeys = ({ format }: Flags): boolean => format === 'jwks' || format === 'openssh';
 
-async function fetchVersion(
-  context: CliContext,
-  client: LastmileClient,
-  key: string,
-  flags: Flags,
-): Promise<PublicKeys> {
+async function fetchVersion(client: LastmileClient, key: string, flags: Flags): Promise<PublicKeys> {
   const { accepts, withNext = false } = flags;
-  const all = flags.all === true || (holdsSeveralKeys(flags) && !isOnlyJson(flags));
   const publicKey = await client.getPublicKey({
     key,
-    all,
+    all: true,
     accepts,
     withNext,
     ...optionalVersion(flags.keyVersion),
   });
-  if (isOnlyJson(flags)) return { content: '', about: publicKey };
   const { pem, jwk, otherJwks } = publicKey;
-  if (otherJwks.length > 0 && !all)
-    context.warn?.(
-      `${key} differs per token: this is one of ${otherJwks.length + 1} public keys, and it verifies only some signatures; get all with --format jwks or --all`,
-    );
+  if (otherJwks.length > 0 && flags.all !== true && !holdsSeveralKeys(flags))
+    throw severalKeys(key, publicKey);
+  if (isOnlyJson(flags)) return { content: '', about: publicKey };
   const keys = [jwk, ...otherJwks, ...(withNext ? (publicKey.next?.jwks ?? []) : [])];
   const forms = {
     pem: () => pem,
@@ -105,6 +97,17 @@ async function fetchVersion(
     openssh: () => keys.map((one) => opensshLine(key, one)).join(''),
   };
   return { content: forms[flags.format](), about: { kid: publicKey.kid, version: publicKey.version } };
+}
+
+function severalKeys(key: string, { version, otherJwks }: PublicKey): CliError {
+  const all = lastmile`public-key ${key} --key-version ${String(version)} --format jwks`;
+  return new CliError(
+    EXIT.failed,
+    `${key}@${version} has ${otherJwks.length + 1} key pairs, one on each token, so one public key verifies only some of its signatures`,
+    {
+      advice: `give verifiers all of them with ${all}, or with --all. For a single key, an operator runs ${lastmile`keys rotate ${key} --token TOKEN --reason '…'`}`,
+    },
+  );
 }
 
 function requireOneVersion(flags: Flags, asGiven: Command): void {

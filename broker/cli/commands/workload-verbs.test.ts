@@ -417,7 +417,7 @@ describe('mac, random, public-key', () => {
     ).toEqual({ keys: [{ kty: 'EC' }] });
   });
 
-  it("`public-key` prints all of a key's public keys with --all or as a JWKS, and otherwise warns that it printed only one", async () => {
+  it("`public-key` prints all of a key's public keys with --all or as a JWKS, and refuses to print only one", async () => {
     let asked: object = {};
     shell.broker.answers.set('GetPublicKey', (request) => {
       asked = { ...request };
@@ -431,11 +431,13 @@ describe('mac, random, public-key', () => {
       };
     });
     const run = (...args: string[]) => shell.run(['public-key', 'k', '--as', 'payments', ...args]);
-    expect(await run()).toMatchObject({
-      code: 0,
-      err: expect.stringMatching(/^warning: .*one of 2 public keys/),
-    });
-    expect(asked).toMatchObject({ all: false });
+    for (const form of [[], ['--format', 'jwk'], ['--json'], ['--key-version', '1']]) {
+      const refused = await run(...form);
+      expect(refused.code).toBe(1);
+      expect(refused.out + refused.err).toMatch(/k@1 has 2 key pairs.*--format jwks/s);
+      expect(refused.out).not.toContain('ONE');
+    }
+    expect(JSON.parse((await run('--json', '--all')).out)).toMatchObject({ otherJwks: [{ kid: '2' }] });
     expect(await run('--all')).toMatchObject({ out: 'ONE\nTWO\n', err: '' });
     expect(asked).toMatchObject({ all: true });
     asked = {};

@@ -15,6 +15,7 @@ import { ObjectClaims } from '../object-claims.ts';
 import type { PendingReservations } from '../pending-reservations.ts';
 import { isLost, type OtherBrokers } from '../replicas.ts';
 import { isLoggedIn, type TokenKeys } from '../token-keys.ts';
+import { brokersWith } from '../tokens/cluster/token-reports.ts';
 import { PeerQueries } from './peer-queries.ts';
 
 interface SharedKeysOptions {
@@ -170,6 +171,10 @@ export class SharedKeys implements OtherBrokers, Disposable {
         });
       }
     }
+  }
+
+  peersWith(serial: string): number {
+    return brokersWith(serial, this.#options.cluster.peers()).length;
   }
 
   [Symbol.dispose](): void {

@@ -160,7 +160,7 @@ describe('preparing and activating the next key version', () => {
 
   it("lets a signing key switch algorithm, and applies that algorithm's required settings", async () => {
     await fixture.create('app/fast', 'ES256', { verify: 'never' });
-    const next = (algorithm: string) => fixture.administration.prepareNext('app/fast', [], algorithm);
+    const next = (algorithm: string) => fixture.administration.prepareNext('app/fast', [], { algorithm });
     expect(await failureOf(next('ES257'))).toMatchObject({ reason: 'REQUEST_INVALID' });
     expect(await failureOf(next('HS256'))).toMatchObject({ reason: 'REQUEST_INVALID' });
     expect(await next('EdDSA')).toMatchObject({
@@ -170,8 +170,10 @@ describe('preparing and activating the next key version', () => {
       verify: 'always',
     });
     await fixture.create('app/mac', 'HS256');
-    expect(await failureOf(fixture.administration.prepareNext('app/mac', [], 'HS512'))).toMatchObject({
-      message: 'only a signing key can switch to another algorithm',
+    expect(
+      await failureOf(fixture.administration.prepareNext('app/mac', [], { algorithm: 'ES256' })),
+    ).toMatchObject({
+      message: 'ES256 is for sign, not mac',
     });
   });
 

@@ -85,17 +85,10 @@ export function logKeySteps(options: LogKeyOptions): LogKeySteps {
 
   return {
     key,
-    plan({
-      by,
-      reason,
-      token: named,
-      algorithm = '',
-      overlapMs = OVERLAP_OF_SIGNATURES_MS,
-      isUrgent = false,
-    }) {
+    plan({ by, reason, token: named, changes, overlapMs = OVERLAP_OF_SIGNATURES_MS, isUrgent = false }) {
       const version = inUse();
       const token = named || holdersOf(version, keys)[0]!;
-      const [nextAlgorithm] = administration.checkNextLogKey(token, algorithm)[0].algorithms;
+      const [nextAlgorithm] = administration.checkNextLogKey(token, changes?.algorithm)[0].algorithms;
       const cachedMs = STATUS_MAX_AGE_SECONDS * 1000;
       if (overlapMs < cachedMs && !isUrgent && options.isPublishing()) {
         throw new Failure(

@@ -128,7 +128,7 @@ it.each<[string, () => unknown]>([
 
 it('retires a rolled-back version only once another is active', async () => {
   const activateNext = async () =>
-    a.lifecycle.change('activate', 'k', (await a.administration.prepareNext('k', [], '')).version);
+    a.lifecycle.change('activate', 'k', (await a.administration.prepareNext('k', [])).version);
   await activateNext();
   await a.lifecycle.change('roll-back', 'k', 2);
   await pass(31);

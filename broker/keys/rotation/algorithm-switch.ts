@@ -48,26 +48,26 @@ function updateAdvice(key: string): string {
   return `: see ${lastmile`keys consumers ${key}`} and update them, or continue without them`;
 }
 
-/** Returns the algorithm of `next` that the active version lacks. Undefined if there is none, or no active version. */
-export function switchesTo(next: KeyVersion, catalog: Pick<KeyCatalog, 'find'>): Algorithm | undefined {
-  return next.algorithms.find((one) => catalog.find(next.name, 0)?.algorithms.includes(one) === false);
+/** Returns the algorithms of `next` that the active version lacks. Empty if there is no active version. */
+export function newAlgorithms(next: KeyVersion, catalog: Pick<KeyCatalog, 'find'>): readonly Algorithm[] {
+  return next.algorithms.filter((one) => catalog.find(next.name, 0)?.algorithms.includes(one) === false);
 }
 
-/** Omit `consumers` to override the workload check. @throws Failure CONFLICT if a verifier rejects the algorithm */
+/** Omit `consumers` to override the workload check. @throws Failure CONFLICT if a verifier rejects an algorithm */
 export function requireAccepted(
   next: KeyVersion,
   catalog: Pick<KeyCatalog, 'find'>,
   terms: KeyPolicy | undefined,
   consumers?: Pick<KeyConsumers, 'verifiersOf'>,
 ): void {
-  const algorithm = switchesTo(next, catalog);
-  if (algorithm === undefined) return;
-  const audience = audienceRejection(algorithm, terms);
-  if (audience !== undefined) throw new Blocked({ id: 'rotation-refused-by-policy', fact: audience });
-  const known = consumers?.verifiersOf(next.name, terms?.rotation.lookbackMs ?? LOOKBACK_MS);
-  const fact = unstatedAlgorithm(algorithm, known?.verifiers ?? []);
-  if (fact === undefined) return;
   const { name, version } = next;
-  const advice = `${updateAdvice(name)}: ${lastmile`keys activate ${name}@${version} --reason '…'`}`;
-  throw new Blocked({ id: 'rotation-refused-by-clients', fact, advice, version });
+  for (const algorithm of newAlgorithms(next, catalog)) {
+    const audience = audienceRejection(algorithm, terms);
+    if (audience !== undefined) throw new Blocked({ id: 'rotation-refused-by-policy', fact: audience });
+    const known = consumers?.verifiersOf(name, terms?.rotation.lookbackMs ?? LOOKBACK_MS);
+    const fact = unstatedAlgorithm(algorithm, known?.verifiers ?? []);
+    if (fact === undefined) continue;
+    const advice = `${updateAdvice(name)}: ${lastmile`keys activate ${name}@${version} --reason '…'`}`;
+    throw new Blocked({ id: 'rotation-refused-by-clients', fact, advice, version });
+  }
 }

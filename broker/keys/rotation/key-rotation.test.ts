@@ -176,7 +176,7 @@ describe('a rotation', () => {
   });
 
   it("that changes the key's algorithm leaves the last version with the old algorithm active, even after another rotation", async () => {
-    await rotations.begin({ ...asked, algorithm: 'ES384' });
+    await rotations.begin({ ...asked, changes: { algorithm: 'ES384' } });
     expect(fixture.catalog.find(KEY, 2)?.algorithms).toEqual(['ES384']);
     await pass(4 * HOUR);
     expect([states(), rotations.list()]).toEqual([['active', 'active'], []]);

@@ -6,6 +6,9 @@ import { isLogKeyName, isRenewalCaName } from '../../../policy/names/key-name.ts
 import { defaultMs } from '../../../policy/schema/defaults.ts';
 import { lastmile } from '../../common/command-hint.ts';
 import { Failure } from '../../common/errors/failure.ts';
+import { requireCapability } from '../../state/capabilities/members.ts';
+import type { Cluster } from '../../state/cluster/cluster.ts';
+import { encodeKeyChanges, isBeyondAlgorithm, type KeyChanges } from '../../state/encodings/key-changes.ts';
 import type { RotationRow } from '../../state/tables/rotation-rows.ts';
 import type { KeyCatalog } from '../key-catalog.ts';
 import { unsuspendedState } from '../key-state.ts';
@@ -32,8 +35,7 @@ export interface RotationRequest
   readonly overlapMs?: number | undefined;
   /** Defaults to the policy's value, or else to the lifetime of the previous version's output. */
   readonly keepMs?: number | undefined;
-  /** The next version's algorithm. Undefined or empty keeps the current one. */
-  readonly algorithm?: string;
+  readonly changes?: KeyChanges;
   /** Do not wait for workloads to fetch the next version, or to stop signing with the previous one. */
   readonly isUrgent?: boolean | undefined;
   /** Set only by Admin.RotateLogKey, the one request that may rotate the log key. */
@@ -43,11 +45,12 @@ export interface RotationRequest
 interface PlanOptions {
   readonly catalog: Pick<KeyCatalog, 'find' | 'versions' | 'logKey'>;
   readonly terms: (key: string) => KeyPolicy | undefined;
+  readonly cluster?: Pick<Cluster, 'peers' | 'obstacle'> | undefined;
 }
 
 /**
  * `before` is the superseded rotation, whose `keepMs` is the fallback. @throws Failure REQUEST_INVALID for an unknown
- * key, or an overlap shorter than verifiers may cache its keys
+ * key, or an overlap shorter than verifiers may cache its keys; CONFLICT if a member could not apply the changes
  */
 export function planRotation(
   request: RotationRequest,
@@ -55,7 +58,9 @@ export function planRotation(
   options: PlanOptions,
   before?: RotationRow,
 ): RotationRow {
-  const { key, by, reason, algorithm = '', isUrgent = false } = request;
+  const { key, by, reason, changes = {}, isUrgent = false } = request;
+  const algorithm = encodeKeyChanges(changes);
+  if (isBeyondAlgorithm(algorithm)) requireCapability(options.cluster, 'rotations with new settings');
   const { keepMs, waitLimitMs = WAIT_LIMIT_MS } = options.terms(key)?.rotation ?? {};
   // The certificates of the renewal CA's deactivated versions stay valid.
   const defaultKeepMs = isRenewalCaName(key, options.catalog.logKey) ? 0 : undefined;

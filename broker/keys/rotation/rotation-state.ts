@@ -38,6 +38,16 @@ export function blockedRotation(key: string, blocker: Blocker): BlockedTask {
   return { subject: key, blocker, steps: [elsewhere] };
 }
 
+/** @param flaw completes "it is …" */
+export function unsuitableBlocker({ version }: KeyVersion, flaw: string): Blocker {
+  return {
+    id: 'rotation-version-unsuitable',
+    version,
+    fact: `an operator: its next version already exists and is ${flaw}`,
+    advice: `: revoke it with ${lastmile`keys compromise KEY@VERSION --reason '…'`}`,
+  };
+}
+
 export function alreadyRotating({ key, plan, step }: RotationRow): Failure {
   // At this step only a pause keeps a new rotation from superseding it.
   const way =

@@ -7,6 +7,7 @@ import type { VersionUse, VersionUses } from '../../audit/entry/version-use.ts';
 import { lastmile } from '../../common/command-hint.ts';
 import { isFutureDated, type ScheduleClock } from '../../common/schedule-clock.ts';
 import type { Cluster } from '../../state/cluster/cluster.ts';
+import { decodeKeyChanges, isBeyondAlgorithm } from '../../state/encodings/key-changes.ts';
 import type { Freezes } from '../../state/freezes.ts';
 import type { KeySetAgeStore } from '../../state/tables/key-set-age-rows.ts';
 import type { RotationRow } from '../../state/tables/rotation-rows.ts';
@@ -17,15 +18,15 @@ import type { KeyAdministration } from '../key-administration.ts';
 import { type KeyCatalog, type KeyVersion, settingsOf } from '../key-catalog.ts';
 import { isInService, unsuspendedState } from '../key-state.ts';
 import { type KeyLifecycle, TRANSITIONS, type Transition } from '../lifecycle/key-lifecycle.ts';
-import { newestOwn } from '../new-key-request.ts';
+import { hasSameChecks, newestOwn, unmetChange } from '../new-key-request.ts';
 import { requireCreatingRole } from '../new-object.ts';
 import { isImported } from '../provenance.ts';
 import type { UnknownVersions } from '../unknown/unknown-versions.ts';
-import { requireAccepted, switchesTo } from './algorithm-switch.ts';
+import { newAlgorithms, requireAccepted } from './algorithm-switch.ts';
 import { waitForConsumers } from './consumer-wait.ts';
 import { AUTOMATIC, type RotationRequest } from './plan-rotation.ts';
 import { awaitedConfirmation, waitForSigners, withWaitLimit } from './rollout-wait.ts';
-import { dueAt, replacedBy, type Step } from './rotation-state.ts';
+import { dueAt, replacedBy, type Step, unsuitableBlocker } from './rotation-state.ts';
 import { outputOfVersion } from './version-output.ts';
 
 export interface RotationStepOptions {
@@ -98,8 +99,7 @@ export const ROTATION_STEPS: Record<
     return {
       ...row,
       version: next.version,
-      // Remember the algorithm of a version that an operator prepared, in case it must be recreated.
-      algorithm: switchesTo(next, catalog) ?? row.algorithm,
+      algorithm: templateSelector(next, catalog) ?? decodeKeyChanges(row.algorithm).algorithm ?? '',
       step: 'activate',
       since,
       overlapMs: Math.max(row.overlapMs, cachedMs),
@@ -234,13 +234,21 @@ export function followStates(
   return state === 'deactivated' || (next.state === 'active' && !isLeft) ? 'over' : undefined;
 }
 
+/** Returns an algorithm that makes `next` the `templateVersion` if it must be recreated. Undefined if none is needed. */
+function templateSelector(next: KeyVersion, catalog: RotationStepOptions['catalog']): string | undefined {
+  const [added] = newAlgorithms(next, catalog);
+  if (added !== undefined) return added;
+  return hasSameChecks(next, catalog.find(next.name, 0) ?? next) ? undefined : next.algorithms[0];
+}
+
 /** Creates the next version, or reuses one that an operator or an earlier attempt prepared. */
-async function prepareNext(row: RotationRequest, options: RotationStepOptions): Promise<KeyVersion> {
+async function prepareNext(row: RotationRow, options: RotationStepOptions): Promise<KeyVersion> {
   const { catalog, administration } = options;
-  const { key, algorithm } = row;
+  const { key } = row;
+  const changes = decodeKeyChanges(row.algorithm);
   const spread = options.terms(key)?.rotation.spread;
   try {
-    const { holders } = administration.checkNext(key, [], algorithm, { spread });
+    const { holders } = administration.checkNext(key, changes, { spread });
     requireCreatingRole(holders);
     // The frozen token may be the one that the key was stolen from.
     const frozen = holders.find(({ name }) => options.freezes.isFrozen('token', name));
@@ -252,12 +260,19 @@ async function prepareNext(row: RotationRequest, options: RotationStepOptions): 
     const hold = options.cluster?.hold;
     if (hold !== undefined) throw hold;
     return await auditedKeyChange('Admin.PrepareKeyVersion', row, {}, options, () =>
-      // Name the tokens that were checked: a frozen spare token may start serving meanwhile.
-      administration.prepareNext(key, spread === true ? holders.map(({ name }) => name) : [], algorithm),
+      // Name the tokens that were checked: a frozen token may start serving meanwhile.
+      administration.prepareNext(
+        key,
+        holders.map(({ name }) => name),
+        changes,
+      ),
     );
   } catch (error) {
     const newest = newestOwn(catalog.versions(key));
     if (newest?.state !== 'pre-activation') throw error;
+    // Its tokens may differ: `keys prepare --token` is the way around one that blocks the rotation.
+    const flaw = isBeyondAlgorithm(row.algorithm) ? unmetChange(newest, changes) : undefined;
+    if (flaw !== undefined) throw new Blocked(unsuitableBlocker(newest, flaw));
     return newest;
   }
 }

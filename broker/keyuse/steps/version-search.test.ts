@@ -30,7 +30,7 @@ const bring = (version, state) => fixture.catalog.changeStates([fixture.catalog.
 
 async function rotate(algorithm?: string) {
   const previous = fixture.catalog.find(KEY, 0).version;
-  await fixture.administration.prepareNext(KEY, [], algorithm);
+  await fixture.administration.prepareNext(KEY, [], algorithm === undefined ? {} : { algorithm });
   await bring(previous + 1, 'active');
   await bring(previous, 'deactivated');
   fixture.forgetWhatWas();

@@ -129,6 +129,7 @@ import type { HoldLoginsResponse as _lastmile_v1_HoldLoginsResponse, HoldLoginsR
 import type { ImportKeyRequest as _lastmile_v1_ImportKeyRequest, ImportKeyRequest__Output as _lastmile_v1_ImportKeyRequest__Output } from './lastmile/v1/ImportKeyRequest.ts';
 import type { ImportKeyResponse as _lastmile_v1_ImportKeyResponse, ImportKeyResponse__Output as _lastmile_v1_ImportKeyResponse__Output } from './lastmile/v1/ImportKeyResponse.ts';
 import type { IssuedCertificate as _lastmile_v1_IssuedCertificate, IssuedCertificate__Output as _lastmile_v1_IssuedCertificate__Output } from './lastmile/v1/IssuedCertificate.ts';
+import type { KeyChanges as _lastmile_v1_KeyChanges, KeyChanges__Output as _lastmile_v1_KeyChanges__Output } from './lastmile/v1/KeyChanges.ts';
 import type { KeyConsumer as _lastmile_v1_KeyConsumer, KeyConsumer__Output as _lastmile_v1_KeyConsumer__Output } from './lastmile/v1/KeyConsumer.ts';
 import type { KeyVersion as _lastmile_v1_KeyVersion, KeyVersion__Output as _lastmile_v1_KeyVersion__Output } from './lastmile/v1/KeyVersion.ts';
 import type { LastRead as _lastmile_v1_LastRead, LastRead__Output as _lastmile_v1_LastRead__Output } from './lastmile/v1/LastRead.ts';
@@ -436,6 +437,7 @@ export interface ProtoGrpcType {
       ImportKeyRequest: MessageTypeDefinition<_lastmile_v1_ImportKeyRequest, _lastmile_v1_ImportKeyRequest__Output>
       ImportKeyResponse: MessageTypeDefinition<_lastmile_v1_ImportKeyResponse, _lastmile_v1_ImportKeyResponse__Output>
       IssuedCertificate: MessageTypeDefinition<_lastmile_v1_IssuedCertificate, _lastmile_v1_IssuedCertificate__Output>
+      KeyChanges: MessageTypeDefinition<_lastmile_v1_KeyChanges, _lastmile_v1_KeyChanges__Output>
       KeyConsumer: MessageTypeDefinition<_lastmile_v1_KeyConsumer, _lastmile_v1_KeyConsumer__Output>
       KeyVersion: MessageTypeDefinition<_lastmile_v1_KeyVersion, _lastmile_v1_KeyVersion__Output>
       LastRead: MessageTypeDefinition<_lastmile_v1_LastRead, _lastmile_v1_LastRead__Output>

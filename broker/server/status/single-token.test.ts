@@ -15,19 +15,15 @@ afterEach(() => fixture.close());
 const warnings = (spread?: boolean) =>
   warningsOf(singleTokenAlarms(fixture.catalog, fixture.keys, () => spread, new Set()));
 
-it('names the keys on a single token, except the log key and pool keys, although the other token holds a key', async () => {
+it('names the keys on a single token, except the log key, pool keys and keys that cannot be replicated, although the other token holds a key', async () => {
   await fixture.create('app/both', 'ES256');
-  await fixture.create('app/ed', 'Ed25519', { tokens: ['a'] });
+  await fixture.create('app/ed', 'Ed25519', { tokens: [] });
   await fixture.create('app/pool-es256-000001', 'ES256', { tokens: ['a'] });
   await fixture.create('lastmile/log', 'Ed25519');
-  expect(warnings()).toEqual([
-    expect.stringMatching(/: app\/one; .*keys rotate/),
-    expect.stringMatching(/: app\/ed; .*keys prepare/),
-  ]);
+  expect(warnings()).toEqual([expect.stringMatching(/: app\/one; .*keys rotate/)]);
   expect(warnings(false)).toEqual([]);
   const alarms = singleTokenAlarms(fixture.catalog, fixture.keys, () => true, new Set());
   await expectAlarm('key-on-single-token', alarms);
-  await expectAlarm('key-pair-on-single-token', alarms);
 });
 
 it.each<[string, () => unknown]>([
@@ -42,7 +38,7 @@ it.each<[string, () => unknown]>([
     },
   ],
 ])('neither suggests nor spreads a key to %s', (_what, arrange) => {
-  const holders = () => fixture.administration.checkNext('app/one', [], '', { spread: true }).holders;
+  const holders = () => fixture.administration.checkNext('app/one', {}, { spread: true }).holders;
   expect(holders()).toHaveLength(2);
   arrange();
   expect(holders().map(({ name }) => name)).toEqual(['a']);

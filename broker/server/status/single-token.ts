@@ -1,6 +1,5 @@
-/** Warns about keys that depend on one token although another could hold them, as after adding a second HSM. */
+/** Warns about keys that depend on one token although the broker could replicate them, as after adding a second HSM. */
 
-import { needsKeyPerToken } from '../../../hsm-adapters/algorithms.ts';
 import { isLogKeyName } from '../../../policy/names/key-name.ts';
 import { isPoolKeyName } from '../../../policy/names/pool-key-name.ts';
 import { type Alarm, alarm } from '../../common/alarms/alarm.ts';
@@ -19,7 +18,6 @@ interface SingleKey {
   readonly name: string;
   /** The token that has it, then those that could. */
   readonly tokens: readonly string[];
-  readonly isPerToken: boolean;
   /** True if the policy has `rotation.spread`. */
   readonly isSpreadSet: boolean;
   /** True if its next version exists on several tokens. */
@@ -52,44 +50,24 @@ export function singleTokenAlarms(
     found.push({
       name,
       tokens,
-      isPerToken: needsKeyPerToken(version.spec),
       isSpreadSet: spread === true,
       isPrepared,
       isRotating: rotating.has(name),
     });
   }
-  return [
-    ...alarmsOf(
-      REPLICABLE,
-      found.filter(({ isPerToken }) => !isPerToken),
-    ),
-    ...alarmsOf(
-      PER_TOKEN,
-      found.filter(({ isPerToken }) => isPerToken),
-    ),
-  ];
+  return alarmsOf(found);
 }
 
-const REPLICABLE = {
-  id: 'key-on-single-token',
-  opening: 'keys on a single token',
-} as const;
-
-const PER_TOKEN = {
-  id: 'key-pair-on-single-token',
-  opening: 'keys on a single token, which get another public key with each further token',
-} as const;
-
-function alarmsOf(
-  { id, opening }: typeof REPLICABLE | typeof PER_TOKEN,
-  found: readonly SingleKey[],
-): Alarm[] {
+function alarmsOf(found: readonly SingleKey[]): Alarm[] {
   const groups = Map.groupBy(found, ({ isPrepared, isRotating }) => isPrepared && isRotating);
   return [...groups].map(([isSpreading, group]) => {
     const about = group.map(({ name }) => name);
-    const facts = { about, summary: `${opening}: ${listed(about)}` };
+    const facts = { about, summary: `keys on a single token: ${listed(about)}` };
     if (!isSpreading) {
-      return alarm(id, { ...facts, remedy: [KEEP_ONE, ...stepsForFirst(group, spreadSteps)] });
+      return alarm('key-on-single-token', {
+        ...facts,
+        remedy: [KEEP_ONE, ...stepsForFirst(group, spreadSteps)],
+      });
     }
     const note = 'let their rotations activate the next versions, which are on several tokens';
     return alarm('key-spreading', {
@@ -99,17 +77,16 @@ function alarmsOf(
   });
 }
 
-function spreadSteps({ name, tokens, isPerToken, isSpreadSet, isPrepared, isRotating }: SingleKey): Step[] {
+function spreadSteps({ name, tokens, isSpreadSet, isPrepared, isRotating }: SingleKey): Step[] {
   const rotate = lastmileLine`keys rotate ${name} --reason '…'`;
   if (isPrepared) return [{ command: rotate }];
   const conditions = isRotating ? ['its current rotation has ended'] : [];
-  if (isPerToken) conditions.push('its verifiers accept one public key for each token');
   // Replication gives up the guarantee that the key never left its token, so the policy or a person must choose it.
-  else if (!isSpreadSet) {
+  if (!isSpreadSet) {
     conditions.push('the key may be replicated, which rotation.spread allows for every rotation');
   }
   const condition = conditions.length === 0 ? {} : { when: conditions.join(', and ') };
-  if (isSpreadSet && !isPerToken) return [{ command: rotate, ...condition }];
+  if (isSpreadSet) return [{ command: rotate, ...condition }];
   return [
     { command: lastmileLine`keys prepare ${name} --token ${tokens} --reason '…'`, ...condition },
     { command: rotate, when: 'you have prepared that version' },

@@ -130,6 +130,7 @@ export function keysOnTokens(options: {
     sharedKeys,
     unfinished,
     unknownVersions,
+    freezes,
   );
   const lifecycle = new KeyLifecycle(
     catalog,

@@ -5,9 +5,11 @@
 
 import { quorumsOf } from '../../../policy/decide/rule-quorum.ts';
 import type { LoadedPolicy } from '../../../policy/load/load.ts';
+import { isBeyondAlgorithm } from '../encodings/key-changes.ts';
 import type { CapabilityWithTable } from '../sqlite/first-use-tables.ts';
 import { CountHistoryRows } from '../tables/count-history.ts';
 import { isSuspendedDeactivated } from '../tables/key-rows.ts';
+import { RotationRows } from '../tables/rotation-rows.ts';
 import type { CapabilityRow, RowWithTable, StoredData } from './row.ts';
 import { voidedTenantTerms } from './tenant-overlaps.ts';
 import { reopenedKeys } from './typed-keys.ts';
@@ -97,6 +99,21 @@ const TABLE = {
       return [...namedLimits, ...ofRules].some(({ epoch }) => epoch !== undefined);
     },
     rollback: 'stores nothing',
+  },
+  'rotations with new settings': {
+    neededBy: 'every member',
+    inPolicy: 'never',
+    rollback: {
+      effect: 'blocks',
+      uses: ({ store }) =>
+        new RotationRows(store)
+          .all()
+          .filter(({ algorithm }) => isBeyondAlgorithm(algorithm))
+          .map(
+            ({ key }) =>
+              `cannot give the next version of ${key} its new settings: wait until that version exists, or end the rotation`,
+          ),
+    },
   },
   'carried counts': {
     neededBy: 'every member',

@@ -14,7 +14,7 @@ export interface PlanTerms {
   readonly deadline: number;
   /** The maximum number of keys that may have a new version awaiting activation at once. 0 means unlimited. */
   readonly atMost: number;
-  /** The algorithm that the keys switch to. If empty, each keeps its own. */
+  /** What the keys' new versions have differently, from `encodeKeyChanges`. */
   readonly algorithm: string;
   readonly isPaused: boolean;
   readonly by: string;

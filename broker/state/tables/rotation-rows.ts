@@ -22,7 +22,7 @@ export interface RotationRow {
   /** The operator's SPIFFE ID, or `lastmile` if the policy triggered the rotation. */
   readonly by: string;
   readonly reason: string;
-  /** The new version's algorithm. Empty if it is unchanged. */
+  /** What the new version has differently, from `encodeKeyChanges`. Once it exists, only its algorithm. */
   readonly algorithm: string;
   /** Switches to `algorithm` even if workloads have not declared support for it. */
   readonly overruleWorkloads?: true | undefined;

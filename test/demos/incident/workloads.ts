@@ -10,7 +10,7 @@ const service = (name: string): string => `spiffe://example.org/ns/${name.replac
 export const KEYS = [
   { key: 'identity/sessions', purpose: 'sign', algorithms: ['ES256'] },
   { key: 'customers/records', purpose: 'encrypt', algorithms: ['A256GCM'] },
-  { key: 'ledger/journal', purpose: 'sign', algorithms: ['Ed25519'] },
+  { key: 'ledger/journal', purpose: 'sign', algorithms: ['Ed25519'], tokens: ['a', 'b'] },
   { key: 'backups/archive', purpose: 'encrypt', algorithms: ['A256GCM'] },
   { key: 'notifications/webhooks', purpose: 'mac', algorithms: ['HS256'] },
   { key: 'releases/images', purpose: 'sign', algorithms: ['ES256'] },

@@ -68,7 +68,11 @@ export async function advisory(count: number, say: (text: string) => void): Prom
   }));
   say(`making ${count} keys on two tokens with firmware 7.7`);
   for (const { key, algorithm } of keys)
-    await admin.admin('CreateKey', { key, algorithms: [algorithm] }, { deadlineMs: 30_000 });
+    await admin.admin(
+      'CreateKey',
+      { key, algorithms: [algorithm], tokens: ['a', 'b'] },
+      { deadlineMs: 30_000 },
+    );
   const table = new Table();
   const load = opened.use(
     await useAll(opened.use(await workload(instance, 'payments', PATIENCE)), keys, table),

@@ -46,6 +46,7 @@ export async function startPublishingInstance(
       key: `minted/${algorithm.toLowerCase()}`,
       purpose: 'sign',
       algorithms: [algorithm],
+      tokens: ['a', 'b'],
     });
   await client.admin('CreateKey', { key: 'minted/mac', purpose: 'mac', algorithms: ['HS256'] });
   unlessReady.move();

@@ -254,16 +254,18 @@ export class KeyUseFixture {
   }
 
   /** Creates a key as an operator does, on the given tokens or on all. */
+  /** Without `tokens`, a workload's Ed25519 or ML-DSA key gets a key pair on every token. With `[]`, the broker chooses. */
   async create(
     key: string,
     algorithm: string | readonly string[],
     options: { readonly tokens?: readonly string[]; readonly verify?: string } = {},
   ): Promise<KeyVersion> {
+    const isPerToken = /^(Ed|ML-DSA)/.test(String(algorithm)) && !key.startsWith('lastmile/');
     const version = await this.administration.create({
       key,
       purpose: '',
       algorithms: typeof algorithm === 'string' ? [algorithm] : algorithm,
-      tokens: options.tokens ?? [],
+      tokens: options.tokens ?? (isPerToken ? this.tokens.map(({ name }) => name) : []),
       modulusBits: 0,
       verify: options.verify ?? '',
     });

@@ -133,7 +133,7 @@ test('a forbidden key and an unknown key get the same refusal', async () => {
 });
 
 test('refuses a version that has its own key pair on each token', async () => {
-  await lastmile('keys create openbao/pairs --purpose sign --algorithm Ed25519');
+  await lastmile('keys create openbao/pairs --purpose sign --algorithm Ed25519 --token a --token b');
   expect(await exported('openbao/pairs', 1)).toMatchObject({
     status: 400,
     errors: [expect.stringContaining('2 key pairs')],

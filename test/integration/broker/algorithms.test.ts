@@ -189,15 +189,23 @@ describe('RSA', () => {
 });
 
 describe('Ed25519', () => {
-  it('creates a separate key on each token and publishes both', async () => {
+  it('goes on one usable token by default, so the exported key verifies every signature', async () => {
+    const key = 'tried/sole';
+    expect(await without('a', () => create(key, 'sign', ['Ed25519']))).toMatchObject({ soleToken: 'b' });
+    const { pem } = await client.getPublicKey({ key });
+    const signed = await Promise.all(Array.from({ length: 20 }, () => client.sign({ key, message })));
+    expect(signed.filter(({ signature }) => !nodeVerifies(pem, 'Ed25519', signature))).toEqual([]);
+  });
+
+  it('creates a separate key on each named token and publishes both', async () => {
     const key = 'tried/ed25519';
-    const { versions } = await create(key, 'sign', ['EdDSA']);
+    const { versions } = await create(key, 'sign', ['EdDSA'], { tokens: ['a', 'b'] });
     expect(versions[0]).toMatchObject({
       algorithms: ['Ed25519'],
       provenance: 'created',
       provenOn: ['a', 'b'],
     });
-    expect((await client.getPublicKey({ key })).otherJwks).toHaveLength(1);
+    await expect(client.getPublicKey({ key })).rejects.toThrow('has 2 key pairs');
     const published = await client.getPublicKey({ key, all: true });
     expect(published.otherJwks).toHaveLength(1);
     const jwks = [published.jwk, published.otherJwks[0]!] as JWK[];

@@ -221,8 +221,6 @@ describe('the remedies of token alarms', () => {
     await run('tokens drain b --stranded 1 --reason test');
     await expectRemedy('key-unusable', alarms, follow);
     await expectRemedy('key-on-single-token', alarms, follow);
-    await run('keys create app/ed --purpose sign --algorithm Ed25519 --token b');
-    await expectRemedy('key-pair-on-single-token', alarms, follow);
     await run('tokens hold b --reason test');
     await expectRemedy('pin-logins-held', alarms, (held) =>
       follow({ ...held, remedy: held.remedy.filter(({ when }) => !when.includes('next_pin')) }),

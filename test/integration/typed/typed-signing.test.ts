@@ -110,7 +110,7 @@ beforeAll(async () => {
     ['typed/ca', 'ES384'],
   ] as const;
   for (const [key, algorithm] of keys) {
-    await admin.admin('CreateKey', { key, purpose: 'sign', algorithms: [algorithm] });
+    await admin.admin('CreateKey', { key, purpose: 'sign', algorithms: [algorithm], tokens: ['a', 'b'] });
   }
 });
 

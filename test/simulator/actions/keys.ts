@@ -67,6 +67,21 @@ export const RETIREMENT: Actions = {
 
 export const LIFECYCLE: Actions = {
   prepare: action(1, (turn) => turn.world.change(turn.host, `keys prepare ${pickKey(turn)}`)),
+
+  /** Changes the MAC key, because the signing keys must keep catching a token's wrong results. */
+  'change-settings': action(1, async ({ world, host, pick }) => {
+    const { situation, verdicts } = world.model;
+    const wasHealthy = situation.isHealthy;
+    const mode = pick(['sampled', 'never', 'always']);
+    const known = (await world.versions(host, KEYS.mac)).at(-1)?.version ?? 0;
+    if (!(await world.change(host, `keys rotate ${KEYS.mac} --verify ${mode}`))) return false;
+    const newest = (await world.versions(host, KEYS.mac)).at(-1);
+    if (wasHealthy && newest !== undefined && newest.version > known && newest.verify !== mode) {
+      verdicts.violation('false-answer', `${newest.name} was to have the verify mode ${mode}`);
+    }
+    return true;
+  }),
+
   activate: transition(1, 'activate', ['pre-activation']),
   suspend: transition(1, 'suspend', ['active', 'deactivated']),
 

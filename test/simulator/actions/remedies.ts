@@ -51,12 +51,7 @@ const JUDGEMENTS: Record<string, Judgement> = {
     at.alarm.id === 'key-versions-unknown'
       ? !wasCompromised(at, operands)
       : at.alarm.id === 'schedule-future-dated',
-  'keys rotate': only(
-    'key-on-single-token',
-    'key-pair-on-single-token',
-    'rotation-postponed-by-restore',
-    'schedule-future-dated',
-  ),
+  'keys rotate': only('key-on-single-token', 'rotation-postponed-by-restore', 'schedule-future-dated'),
   'keys rotation resume': always,
   // The simulated CA has no parent to certify its next version.
   'keys rotation roll-back': only('rotation-needs-issuer-certificate'),

@@ -108,7 +108,7 @@ describe('key version lifecycle methods', () => {
     const other = { ...asked, algorithm: 'ES384', verifiersChecked: 'they said so' };
     expect(await failureOf(ask('RotateKey', other))).toMatchObject({
       reason: 'CONFLICT',
-      message: 'app/k#2 is already prepared for ES256',
+      message: expect.stringContaining('app/k#2 is already prepared, and is for ES256'),
     });
     fixture.policy = policyOf(`${OPERATORS_POLICY}
 keys:

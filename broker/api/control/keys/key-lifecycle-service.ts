@@ -15,11 +15,11 @@ import { type OperatorMethods, operatorOf, requireReason, truncateForAudit } fro
 import { versionWithKeyApproval } from './key-approval.ts';
 import { describeVersion, type KeyDescriptionServices } from './key-description.ts';
 import type { RotationServices } from './key-rotation-service.ts';
-import { nextAlgorithm } from './next-algorithm.ts';
+import { nextSettings, requestedChanges, requireRoleFor, soleTokenOfNext } from './next-settings.ts';
 import { describeRecovery } from './theft-recovery.ts';
 
 export interface LifecycleServices extends RotationServices, KeyDescriptionServices {
-  readonly administration: Pick<KeyAdministration, 'prepareNext'>;
+  readonly administration: Pick<KeyAdministration, 'checkNext' | 'prepareNext'>;
   readonly lifecycle: Pick<KeyLifecycle, 'change' | 'check'>;
 }
 
@@ -36,9 +36,15 @@ export function serveKeyLifecycle(
   services: LifecycleServices,
 ): void {
   serve('Admin', 'PrepareKeyVersion', async (request, permission) => {
-    const { key, tokens, reason } = request;
+    const { key, reason } = request;
     requireReason(reason);
-    const other = nextAlgorithm(services, request);
+    const { tokens = request.tokens, ...requested } = requestedChanges(request);
+    if (request.tokens.length > 0 && tokens !== request.tokens) {
+      throw new Failure('REQUEST_INVALID', 'give either `tokens` or `changes.tokens`');
+    }
+    requireRoleFor(requested, permission, services.policy());
+    const { changes, vouched } = nextSettings(services, key, requested, request);
+    const other = { ...changes, ...vouched };
     const { value, leafIndex } = await change(
       permission,
       { tokens: tokens.slice(0, 16).map(truncateForAudit), why: truncateForAudit(reason), ...other },
@@ -48,11 +54,15 @@ export function serveKeyLifecycle(
           permission,
           { method: 'Admin.PrepareKeyVersion', key, wanted: { tokens, ...other } },
           note,
-          ({ recheck }) => services.administration.prepareNext(key, tokens, other.algorithm, recheck),
+          ({ recheck }) => services.administration.prepareNext(key, tokens, changes, recheck),
         ),
       { key: truncateForAudit(key) },
     );
-    return { version: await describeVersion(value, services), log: position(leafIndex) };
+    return {
+      version: await describeVersion(value, services),
+      log: position(leafIndex),
+      soleToken: soleTokenOfNext(services, value, { tokens }),
+    };
   });
 
   for (const [method, transition] of Object.entries(TRANSITION_OF)) {

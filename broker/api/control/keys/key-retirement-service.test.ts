@@ -14,7 +14,7 @@ it('RetireKeyVersions rejects bad input, works in pages, and leaves active versi
   const key = 'app/jwt';
   await fixture.create(key, 'ES256');
   for (let version = 2; version <= 19; version++)
-    await catalog.changeStates([await administration.prepareNext(key, [], '')], 'active');
+    await catalog.changeStates([await administration.prepareNext(key, [])], 'active');
   const old = catalog.versions(key).slice(0, 17);
   await catalog.changeStates(old, 'deactivated', [], undefined, { stateSince: '2020-01-01T00:00:00.000Z' });
   fixture.policy = policyOf(OPERATORS_POLICY);

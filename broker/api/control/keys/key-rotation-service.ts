@@ -9,9 +9,15 @@ import type { Rotation } from '../../../keys/rotation/rotation-state.ts';
 import type { RotateKeyRequest__Output } from '../../../proto/gen/lastmile/v1/RotateKeyRequest.ts';
 import { type OperatorMethods, operatorOf, requireReason, truncateForAudit } from '../operator-methods.ts';
 import { type KeyApprovalServices, withKeyApproval } from './key-approval.ts';
-import { nextAlgorithm } from './next-algorithm.ts';
+import {
+  type NextSettingsServices,
+  nextSettings,
+  requestedChanges,
+  requireRoleFor,
+  soleTokenOfNext,
+} from './next-settings.ts';
 
-export interface RotationServices extends KeyApprovalServices {
+export interface RotationServices extends KeyApprovalServices, NextSettingsServices {
   readonly catalog: KeyCatalog;
   readonly consumers: KeyConsumers;
   readonly rotations: Pick<
@@ -47,15 +53,17 @@ export function serveKeyRotations(
   serve('Admin', 'RotateKey', async (request, permission) => {
     const { key, reason, noWait } = request;
     requireReason(reason);
-    const other = nextAlgorithm(services, request);
+    const requested = requestedChanges(request);
+    requireRoleFor(requested, permission, services.policy());
+    const { changes, vouched } = nextSettings(services, key, requested, request);
     const { overlapMs, keepMs } = rotationDurations(request);
     const by = operatorOf(permission);
     const why = truncateForAudit(reason);
     // Include `noWait` only when set, so that approvals given before the field existed still match.
-    const options = { ...other, ...(noWait ? { noWait } : {}) };
+    const options = { ...changes, ...vouched, ...(noWait ? { noWait } : {}) };
     const wanted = { overlapMs: overlapMs ?? null, keepMs: keepMs ?? null, ...options };
     const asked = { method: 'Admin.RotateKey', key, wanted } as const;
-    const rotation = { key, by, reason: why, overlapMs, keepMs, isUrgent: noWait, ...other };
+    const rotation = { key, by, reason: why, overlapMs, keepMs, isUrgent: noWait, changes, ...vouched };
     const { value, leafIndex } = await change(
       permission,
       {
@@ -70,7 +78,12 @@ export function serveKeyRotations(
         ),
       { key: truncateForAudit(key) },
     );
-    return { rotation: describe(value), log: position(leafIndex) };
+    const next = value.version === 0 ? undefined : services.catalog.find(key, value.version);
+    return {
+      rotation: describe(value),
+      log: position(leafIndex),
+      soleToken: soleTokenOfNext(services, next, changes),
+    };
   });
 
   serve('Admin', 'ConfirmRotation', async ({ key, version, reason }, permission) => {

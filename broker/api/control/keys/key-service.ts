@@ -9,6 +9,7 @@ import type { ImportKeyOptions } from '../../../keys/new-key-request.ts';
 import type { PoolSummary } from '../../../keys/pools/key-pools.ts';
 import { isImported } from '../../../keys/provenance.ts';
 import { FirmwareHistory } from '../../../keys/tokens/firmware-history.ts';
+import { soleToken } from '../../../keys/tokens-for-key.ts';
 import type { ImportKeyRequest__Output } from '../../../proto/gen/lastmile/v1/ImportKeyRequest.ts';
 import type { PoolKeyStatus } from '../../../proto/gen/lastmile/v1/PoolKeyStatus.ts';
 import { withCallSignal } from '../../wire/call-signal.ts';
@@ -87,7 +88,12 @@ export function serveKeys({ serve, change, position }: OperatorMethods, services
         ),
       { key: truncateForAudit(request.key) },
     );
-    return { versions: [await described(value)], log: position(leafIndex) };
+    const isPlaced = request.tokens.length === 0 && value.name !== services.catalog.logKey;
+    return {
+      versions: [await described(value)],
+      log: position(leafIndex),
+      soleToken: isPlaced ? soleToken(value, services.keys) : '',
+    };
   });
   serve('Admin', 'ImportKey', async (request, permission) => {
     const { value, leafIndex } = await change(

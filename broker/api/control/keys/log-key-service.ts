@@ -31,7 +31,7 @@ export function serveLogKey({ serve, change, position }: OperatorMethods, servic
       by,
       reason,
       token,
-      algorithm,
+      changes: { algorithm },
       overlapMs,
       isUrgent: noWait,
       isOfLog: true as const,

@@ -8,6 +8,7 @@ import { type LossSources, tokenLossImpact } from '../../../keys/tokens/token-lo
 import type { PlannedKeys } from '../../../proto/gen/lastmile/v1/PlannedKeys.ts';
 import type { RotationForecast } from '../../../proto/gen/lastmile/v1/RotationForecast.ts';
 import type { RotationPlan } from '../../../proto/gen/lastmile/v1/RotationPlan.ts';
+import { decodeKeyChanges } from '../../../state/encodings/key-changes.ts';
 
 export function describeForecast(
   {
@@ -19,7 +20,8 @@ export function describeForecast(
 ): RotationForecast {
   const taken = keys.flatMap(({ version, rotation }) => {
     if (rotation === undefined) return [];
-    const measured = generationTime({ ...version, spec: nextKey(version, rotation.algorithm).spec });
+    const { spec } = nextKey(version, decodeKeyChanges(rotation.algorithm));
+    const measured = generationTime({ ...version, spec });
     return {
       id: `${version.name}@${version.version}`,
       overlapMs: rotation.overlapMs,

@@ -11,13 +11,14 @@ import type { ForecastQuery, KeyForecast } from '../../../keys/rotation/bulk/for
 import type { RotationPlans } from '../../../keys/rotation/bulk/rotation-plans.ts';
 import { Selection } from '../../../keys/rotation/bulk/selectors.ts';
 import type { RotationPlanSettings__Output } from '../../../proto/gen/lastmile/v1/RotationPlanSettings.ts';
+import { encodeKeyChanges } from '../../../state/encodings/key-changes.ts';
 import { withCallSignal } from '../../wire/call-signal.ts';
 import type { OperatorClock } from '../clock-service.ts';
 import { type OperatorMethods, operatorOf, requireReason, truncateForAudit } from '../operator-methods.ts';
 import type { TokenServices } from '../token-service.ts';
 import { withKeyApproval } from './key-approval.ts';
 import { type RotationServices, rotationDurations } from './key-rotation-service.ts';
-import { nextAlgorithm } from './next-algorithm.ts';
+import { nextSettings, onlyAlgorithm, requestedChanges, requireRoleFor } from './next-settings.ts';
 import { describeForecast, describePlan } from './plan-description.ts';
 
 export interface PlanServices
@@ -49,7 +50,14 @@ export function servePlans({ serve, change, position }: OperatorMethods, service
   serve('Admin', 'StartRotationPlan', async (request, permission, call) => {
     requireReason(request.reason);
     const who = { by: operatorOf(permission), reason: truncateForAudit(request.reason) };
-    const { question: query, settings, deadline, wanted } = parseSettings(request.settings, who, services);
+    const {
+      question: query,
+      settings,
+      deadline,
+      wanted,
+      requested,
+    } = parseSettings(request.settings, who, services);
+    requireRoleFor(requested, permission, services.policy());
     const found = await withCallSignal(call, (signal) => plans().forecast(query, signal));
     const { atMost } = settings;
     const { texts: selectors } = query.selection;
@@ -60,7 +68,7 @@ export function servePlans({ serve, change, position }: OperatorMethods, service
       startedAt: clock.now(),
       deadline,
       atMost,
-      algorithm: found.keys.map(({ rotation }) => rotation?.algorithm).find(Boolean) ?? '',
+      algorithm: onlyAlgorithm(requested) ?? encodeKeyChanges(requested),
       isPaused: false,
     };
     const policy = services.policy();
@@ -142,11 +150,12 @@ function parseSettings(
   services: PlanServices,
 ) {
   if (settings === null) throw new Failure('REQUEST_INVALID', 'a plan needs selectors');
-  const { selectors, algorithm, verifiersChecked, overruleWorkloads, noWait, withUnknown, again } = settings;
+  const { selectors, verifiersChecked, overruleWorkloads, noWait, withUnknown, again } = settings;
   const now = services.clock.now();
   const deadline = settings.deadline === '' ? 0 : parseInstant(settings.deadline);
   if (deadline === undefined) throw new Failure('REQUEST_INVALID', 'the deadline is not an RFC 3339 time');
   const times = rotationDurations(settings);
+  const requested = requestedChanges(settings);
   const query: ForecastQuery = {
     selection: new Selection(
       selectors,
@@ -165,25 +174,27 @@ function parseSettings(
         );
       }
       const agreement = rules.length === 0 ? undefined : `needs approval under lifecycle rule ${rules[0]}`;
+      const { changes, vouched } = nextSettings(services, key, requested, settings);
       return {
         ...who,
         ...times,
-        ...nextAlgorithm(services, { key, algorithm, verifiersChecked, overruleWorkloads }),
+        ...vouched,
+        changes,
         key,
         isUrgent: noWait,
         agreement,
       };
     },
   };
-  const other =
-    algorithm === ''
-      ? {}
-      : {
-          algorithm: truncateForAudit(algorithm),
-          verifiersChecked: truncateForAudit(verifiersChecked),
-          overruleWorkloads,
-        };
-  return { question: query, settings, deadline, wanted: { ...times, noWait, ...other } };
+  const algorithm = onlyAlgorithm(requested);
+  const vouching = { verifiersChecked: truncateForAudit(verifiersChecked), overruleWorkloads };
+  const wanted = {
+    ...times,
+    noWait,
+    ...(algorithm === undefined ? requested : { algorithm }),
+    ...(requested.algorithms !== undefined && vouching),
+  };
+  return { question: query, settings, deadline, wanted, requested };
 }
 
 function rulesOf(key: string, policy: PolicySet): readonly string[] {

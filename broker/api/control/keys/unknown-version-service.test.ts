@@ -157,7 +157,7 @@ describe('adoption', () => {
     await revert('ES256', [3]);
     await fixture.catalog.changeStates([fixture.catalog.find(KEY, 2)!], 'pre-activation');
     await adopt();
-    expect(() => fixture.administration.checkNext(KEY, [])).toThrow('#2 is prepared already');
+    expect(() => fixture.administration.checkNext(KEY)).toThrow('#2 is prepared already');
   });
 
   it.each([

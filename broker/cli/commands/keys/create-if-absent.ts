@@ -29,8 +29,8 @@ export async function createKeyIfAbsent(
   let existing = await findEqualKey(client, wanted);
   if (existing === undefined) {
     try {
-      const { versions, log } = await client.admin('CreateKey', wanted);
-      return { versions, log, created: true };
+      const { versions, log, soleToken } = await client.admin('CreateKey', wanted);
+      return { versions, log, soleToken, created: true };
     } catch (error) {
       // A concurrent run may have created it.
       const isTaken = ['REQUEST_INVALID', 'CONFLICT'].includes((error as { reason: string }).reason);
@@ -38,7 +38,7 @@ export async function createKeyIfAbsent(
       if (existing === undefined) throw error;
     }
   }
-  return { versions: [existing], log: null, created: false };
+  return { versions: [existing], log: null, soleToken: '', created: false };
 }
 
 /** Compares the active version. Tokens are not compared, because replicas move during a key's life. */

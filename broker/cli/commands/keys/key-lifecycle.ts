@@ -6,7 +6,6 @@ import { lastmile } from '../../../common/command-hint.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import type { AdminMethod } from '../../../proto/methods.ts';
 import { KEY_GENERATION_SECONDS } from '../../../proto/methods.ts';
-import { collect } from '../../input/arguments.ts';
 import { requireComplete } from '../../investigation/query/gap-output.ts';
 import { ALSO, LIVE_HISTORY, withHistory } from '../../investigation/query/open-history.ts';
 import { CONTROL } from '../../runner/connections.ts';
@@ -16,8 +15,8 @@ import { REASON } from '../../shared/common-options.ts';
 import type { CliContext } from '../../shared/context.ts';
 import { printable } from '../../shared/output.ts';
 import { recoveryText } from '../../shared/theft-steps.ts';
+import { INHERITED, NEXT_SETTINGS, nextSettingsOf, reportPlacement } from './key-settings.ts';
 import { fetchKeyUses, usesText } from './key-uses.ts';
-import { NEXT_ALGORITHM } from './next-algorithm.ts';
 
 interface StateCommand {
   readonly method: Exclude<
@@ -143,32 +142,30 @@ function addUses(keys: Command, context: CliContext): void {
 function addPrepare(keys: Command, context: CliContext): void {
   commandsOf(keys, context)('prepare', {
     description:
-      "Create a key's next version without activating it. It inherits the settings of the newest version. Its public key is published, but it signs nothing until it is activated. For operators.",
+      "Create a key's next version without activating it. Its public key is published, but it signs nothing until it is activated. For operators.",
     arguments: { '<key>': 'key name' },
-    options: {
-      '--token <name>': {
-        help: "token to create it on (repeatable); defaults to the newest version's tokens, except software tokens if it is also on an HSM",
-        parse: collect,
-        default: [],
-      },
-      ...REASON,
-      ...NEXT_ALGORITHM,
-    },
+    options: { ...REASON, ...NEXT_SETTINGS },
+    notes: INHERITED,
     examples: ["lastmile keys prepare payments/statements --reason 'a year old'"],
     connection: CONTROL,
     timeoutSeconds: KEY_GENERATION_SECONDS,
-    run(client, { args: { key }, flags }) {
-      const { token: tokens, reason, algorithm, verifiersChecked, overruleWorkloads } = flags;
-      const request = { key, tokens, reason, algorithm, verifiersChecked, overruleWorkloads };
-      return client.admin('PrepareKeyVersion', request);
+    async run(client, { args: { key }, flags }) {
+      const settings = nextSettingsOf({ ...flags, token: [] });
+      const request = { ...settings, key, tokens: flags.token, reason: flags.reason };
+      const result = await client.admin('PrepareKeyVersion', request);
+      if (result.version !== null) await reportPlacement(context, result.version, result.soleToken);
+      return result;
     },
     json: ({ version, log }) => ({ version, log }),
     text({ version }, { args: { key } }) {
       const id = `${key}@${version?.version}`;
-      const hasPublicKey = (version?.publicKeys ?? 0) > 0;
-      const when = hasPublicKey
-        ? `Once every verifier has its public key (${lastmile`public-key ${key} --key-version ${String(version?.version)}`})`
-        : 'To start using it';
+      const publicKeys = version?.publicKeys ?? 0;
+      const number = String(version?.version);
+      const fetch =
+        publicKeys > 1
+          ? lastmile`public-key ${key} --key-version ${number} --format jwks`
+          : lastmile`public-key ${key} --key-version ${number}`;
+      const when = publicKeys > 0 ? `Once every verifier has its public key (${fetch})` : 'To start using it';
       return `${printable(id)} was created and passed its self-test, but is not active yet. ${when}, run ${lastmile`keys activate ${id} --reason '…'`}\n`;
     },
   });

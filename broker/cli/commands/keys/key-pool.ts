@@ -21,6 +21,7 @@ import type { CliContext } from '../../shared/context.ts';
 import type { FlagsOf } from '../../shared/options.ts';
 import { table, write } from '../../shared/output.ts';
 import { createKeyIfAbsent } from './create-if-absent.ts';
+import { reportPlacement } from './key-settings.ts';
 
 const DEFAULT_SIZE = 8;
 /** Guards a token's memory against a typing mistake. */
@@ -36,7 +37,7 @@ const FILL_OPTIONS = {
   '--size <n>': { help: 'number of unused keys to have', parse: positiveInteger, default: DEFAULT_SIZE },
   '--modulus-bits <n>': { help: 'RSA key size: 2048 (default), 3072 or 4096', parse: positiveInteger },
   '--token <name>': {
-    help: 'token to create them on (repeatable); Ed25519 needs a single one',
+    help: 'token to create them on (repeatable); at most one for Ed25519',
     parse: collect,
     default: [],
   },
@@ -72,7 +73,7 @@ function addFill(parent: Command, context: CliContext): void {
     timeoutSeconds: KEY_GENERATION_SECONDS,
     prepare: ({ args, flags }) => wantedBy(args.pool, flags),
     run: (client, { flags, prepared }) =>
-      fill(client, prepared, async (position) => {
+      fill(context, client, prepared, async (position) => {
         if (context.stderr.isTTY === true) context.onProgress?.(position);
         else if (flags.json !== true) await write(context.stderr, `generating key ${position}\n`);
       }),
@@ -105,6 +106,7 @@ function wantedBy(given: string, flags: FillFlags): Wanted {
 
 /** Names are consecutive, so a run that follows an approval, or runs beside another, asks for the same key. */
 async function fill(
+  context: CliContext,
   client: ControlClient,
   wanted: Wanted,
   onKey: (position: string) => Promise<void>,
@@ -135,6 +137,7 @@ async function fill(
         advice: 'select one token with --token, or use an algorithm that the tokens can replicate',
       });
     }
+    if (created.length === 0) await reportPlacement(context, { key, version: 1 }, result.soleToken);
     if (result.created) created.push(key);
   }
   return { unused, created };

@@ -1,5 +1,6 @@
-import { afterAll, beforeAll, expect, it } from 'vitest';
+import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { CommandLine } from '../../../../test/fakes/commands/command-line.ts';
+import { WITH_KEY_CHANGES } from '../../../proto/methods.ts';
 
 let shell: CommandLine;
 beforeAll(async () => {
@@ -34,3 +35,41 @@ it.each(['rotation-needs-confirmation', ''])(
     );
   },
 );
+
+type Sent = { tokens?: string[]; changes?: { tokens: string[] } };
+
+describe.each([
+  ['RotateKey', 'keys rotate app/a'],
+  ['PrepareKeyVersion', 'keys prepare app/a'],
+  ['StartRotationPlan', 'rotate start app/a'],
+])('%s', (method, command) => {
+  async function sent(options: string): Promise<Sent> {
+    let request: Sent = {};
+    shell.broker.answers.set(method, (asked) => {
+      request = (asked['settings'] ?? asked) as Sent;
+      return {};
+    });
+    expect((await shell.run(`${command} --reason old ${options}`.trim().split(' '))).code).toBe(0);
+    return request;
+  }
+
+  it('sends every setting of `keys create`, in a form that an older broker refuses', async () => {
+    const request = await sent(
+      '--algorithm RS256 --algorithm PS256 --modulus-bits 3072 --verify always --raw-signing --token b',
+    );
+    expect(request).toMatchObject({
+      algorithm: WITH_KEY_CHANGES,
+      changes: { algorithms: ['RS256', 'PS256'], modulusBits: 3072, verify: 'always', rawSigning: true },
+    });
+    expect(request.tokens ?? request.changes?.tokens).toEqual(['b']);
+    expect((await sent('--no-raw-signing')).changes).toMatchObject({
+      rawSigning: false,
+      _rawSigning: 'rawSigning',
+    });
+  });
+
+  it('sends no changes for the current settings, or for one algorithm', async () => {
+    expect(await sent('')).toMatchObject({ algorithm: '', changes: null });
+    expect(await sent('--algorithm ES384')).toMatchObject({ algorithm: 'ES384', changes: null });
+  });
+});

@@ -12,6 +12,7 @@ import { commandsOf } from '../../runner/runner.ts';
 import { REASON } from '../../shared/common-options.ts';
 import type { CliContext } from '../../shared/context.ts';
 import { fields, printable, table } from '../../shared/output.ts';
+import { INHERITED, reportPlacement } from './key-settings.ts';
 import { ROTATION_OPTIONS, rotationSettings } from './rotation-options.ts';
 
 const CHANGES = {
@@ -34,13 +35,19 @@ export function addKeyRotation(keys: Command, context: CliContext): void {
     examples: [
       "lastmile keys rotate payments/jwt --reason 'a year old' --keep 7d",
       "lastmile keys rotate payments/jwt --algorithm ES384 --verifiers-checked 'the bank has said so' --reason 'longer keys'",
+      "lastmile keys rotate release/packages --modulus-bits 3072 --reason 'longer keys'",
     ],
+    notes: INHERITED,
     connection: CONTROL,
     timeoutSeconds: KEY_GENERATION_SECONDS,
     run(client, input) {
       const settings = { ...rotationSettings(input.flags), reason: input.flags.reason };
       return changeEach(input, input.args.key, {
-        change: async (key) => (await client.admin('RotateKey', { ...settings, key })).rotation,
+        async change(key) {
+          const { rotation, soleToken } = await client.admin('RotateKey', { ...settings, key });
+          if (rotation !== null) await reportPlacement(context, rotation, soleToken);
+          return rotation;
+        },
         line: describeStarted,
       });
     },

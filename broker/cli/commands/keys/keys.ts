@@ -8,7 +8,7 @@ import type { ImportKeyRequest } from '../../../proto/gen/lastmile/v1/ImportKeyR
 import type { KeyVersion__Output } from '../../../proto/gen/lastmile/v1/KeyVersion.ts';
 import type { Replica__Output } from '../../../proto/gen/lastmile/v1/Replica.ts';
 import { KEY_GENERATION_SECONDS } from '../../../proto/methods.ts';
-import { collect, positiveInteger } from '../../input/arguments.ts';
+import { collect } from '../../input/arguments.ts';
 import { readBinaryFile } from '../../input/binary-input.ts';
 import { readPemArgument } from '../../input/files.ts';
 import { CONTROL, WORKLOAD } from '../../runner/connections.ts';
@@ -22,6 +22,7 @@ import { fields, json, printable, table, write } from '../../shared/output.ts';
 import { addSubcommands, type Subcommands } from '../../shared/subcommands.ts';
 import { rejectUnusedOptions } from '../../shared/unused-options.ts';
 import { createKeyIfAbsent, findImported } from './create-if-absent.ts';
+import { KEY_SETTINGS, reportPlacement } from './key-settings.ts';
 import { scheduleText } from './rotation-schedule.ts';
 
 const KEY_TYPE = {
@@ -30,20 +31,12 @@ const KEY_TYPE = {
     choices: ['sign', 'encrypt', 'mac'],
     required: true,
   },
-  '--algorithm <name>': {
-    help: 'JOSE algorithm name (repeatable for RSA keys)',
-    parse: collect,
-    default: [],
-    required: true,
-  },
+  '--algorithm <name>': { ...KEY_SETTINGS['--algorithm <name>'], required: true },
 } as const;
 
 const KEY_CHECKS = {
-  '--verify <mode>': {
-    help: "how often the broker verifies the token's results; sampled and never are only for ECDSA and symmetric keys",
-    choices: ['always', 'sampled', 'never'],
-  },
-  '--raw-signing': 'allow signing raw messages and digests even if the key is used for typed signing',
+  '--verify <mode>': KEY_SETTINGS['--verify <mode>'],
+  '--raw-signing': KEY_SETTINGS['--raw-signing'],
 } as const;
 
 const IMPORT_OPTIONS = {
@@ -192,16 +185,12 @@ function addCreate(keys: Command, context: CliContext): void {
     description: 'Create a non-extractable key on one or more tokens. For operators.',
     arguments: { '<key>': 'key name, such as payments/jwt' },
     options: {
+      ...KEY_SETTINGS,
       ...KEY_TYPE,
-      '--token <name>': {
-        help: 'token to create it on (repeatable); defaults to all capable tokens, except software tokens beside an HSM; Ed25519 and ML-DSA get a different key on each token',
-        parse: collect,
-        default: [],
-      },
-      '--modulus-bits <n>': { help: 'RSA key size: 2048 (default), 3072 or 4096', parse: positiveInteger },
       '--if-absent': 'succeed if the key exists with the same purpose, algorithms and size',
-      ...KEY_CHECKS,
     },
+    notes:
+      'By default, an RSA key has 2048 bits, and a key goes on all capable tokens, except software tokens beside an HSM. A key that cannot be replicated, such as Ed25519 or ML-DSA, goes on one token.',
     examples: ['lastmile keys create orders/receipts --purpose sign --algorithm ES256'],
     connection: CONTROL,
     timeoutSeconds: KEY_GENERATION_SECONDS,
@@ -214,9 +203,7 @@ function addCreate(keys: Command, context: CliContext): void {
       if (log === null)
         await write(context.stderr, `note: ${printable(key)} exists already, and is unchanged\n`);
       const [created] = versions;
-      if (created !== undefined && created.publicKeys > 1) {
-        await write(context.stderr, severalKeysNote(created));
-      }
+      if (created !== undefined) await reportPlacement(context, created, result.soleToken);
       return { ...result, versions, log, changed: log !== null };
     },
     text: ({ versions }) => versions.map((one) => keyText(one)).join('\n'),
@@ -226,10 +213,6 @@ function addCreate(keys: Command, context: CliContext): void {
 function settingsOf(key: string, flags: FlagsOf<typeof KEY_TYPE & typeof KEY_CHECKS>) {
   const { purpose, algorithm: algorithms, verify = '', rawSigning = false } = flags;
   return { key, purpose, algorithms, verify, rawSigning };
-}
-
-function severalKeysNote(created: KeyVersion__Output): string {
-  return `note: the tokens cannot replicate ${printable(created.algorithms.join(', '))}, so ${printable(created.key)} consists of ${created.publicKeys} keys, one per token. Give verifiers all of them: ${lastmile`public-key ${created.key} --format jwks`}. A CA needs a certificate for each. To get a single key, select one token with --token.\n`;
 }
 
 function addImport(keys: Command, context: CliContext): void {

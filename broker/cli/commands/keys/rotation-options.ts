@@ -2,7 +2,7 @@
 
 import { delay } from '../../input/arguments.ts';
 import type { FlagsOf } from '../../shared/options.ts';
-import { NEXT_ALGORITHM } from './next-algorithm.ts';
+import { NEXT_SETTINGS, nextSettingsOf } from './key-settings.ts';
 
 export const ROTATION_OPTIONS = {
   '--overlap <duration>': {
@@ -15,21 +15,13 @@ export const ROTATION_OPTIONS = {
   },
   '--no-wait':
     'activate the next version after the overlap even if workloads have not fetched it, and deactivate the previous one even if they still sign with it; by default the broker waits for affected workloads, for as long as the policy specifies',
-  ...NEXT_ALGORITHM,
+  ...NEXT_SETTINGS,
 } as const;
 
-export function rotationSettings({
-  overlap,
-  keep,
-  wait,
-  algorithm,
-  verifiersChecked,
-  overruleWorkloads,
-}: FlagsOf<typeof ROTATION_OPTIONS>) {
+export function rotationSettings(flags: FlagsOf<typeof ROTATION_OPTIONS>) {
+  const { overlap, keep, wait } = flags;
   return {
-    algorithm,
-    verifiersChecked,
-    overruleWorkloads,
+    ...nextSettingsOf(flags),
     ...(overlap === undefined ? {} : { overlapSeconds: overlap }),
     ...(keep === undefined ? {} : { keepSeconds: keep }),
     noWait: !wait,

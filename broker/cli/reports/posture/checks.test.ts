@@ -290,6 +290,18 @@ it('does not overlook an open finding whose audit entry was pruned', () => {
   expect(notPassed(report)).toMatchObject([{ check: 'open-finding', result: 'unknown' }]);
 });
 
+it.each([
+  ['Ed25519', 1, []],
+  ['ML-DSA-65', 1, []],
+  ['Ed25519', 2, [{ check: 'replicas', result: 'fail' }]],
+  ['ES256', 1, [{ check: 'replicas', result: 'fail' }]],
+])('judges one replica of an %s version that was created on %i tokens', (algorithm, madeWith, expected) => {
+  const report = reportAfter(({ version }) =>
+    Object.assign(version, { algorithms: [algorithm], madeWith, replicas: version.replicas.slice(0, 1) }),
+  );
+  expect(notPassed(report)).toMatchObject(expected);
+});
+
 it('neither passes nor fails a key whose second replica is untested', () => {
   const report = reportAfter(({ version }) => Object.assign(version.replicas[1], { state: 'untested' }));
   expect(notPassed(report)).toMatchObject([{ check: 'replicas', result: 'unknown' }]);

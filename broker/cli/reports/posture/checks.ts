@@ -1,5 +1,6 @@
 /** Defines the posture checks. A subject is a key's name and never a version, so that a rotation changes no row. */
 
+import { needsKeyPerToken, parseAlgorithm, specFor } from '../../../../hsm-adapters/algorithms.ts';
 import type { LoadedRule } from '../../../../policy/load/load-rule.ts';
 import { isReservedKeyName } from '../../../../policy/names/key-name.ts';
 import { isPoolKeyName } from '../../../../policy/names/pool-key-name.ts';
@@ -67,6 +68,14 @@ const eachBroker =
   ];
 
 const replicasOf = ({ replicas }: Versions[number]) => replicas.filter(({ state }) => state !== 'taken-off');
+
+/** A second token would add a public key to a version that cannot be replicated, so only one is expected of it. */
+function neededReplicas({ algorithms, madeWith }: Versions[number]): number {
+  if (madeWith !== 1) return 2;
+  const algorithm = parseAlgorithm(algorithms[0] ?? '');
+  if (algorithm === undefined) return 2;
+  return needsKeyPerToken(specFor(algorithm, 2048)) ? 1 : 2;
+}
 
 /** An unused rule is only listed. Time alone makes one, and a restore or pruning hides its uses. */
 export const isJudged = ({ check }: PostureRow): boolean => check !== 'unused-rule';
@@ -212,13 +221,16 @@ export const CHECKS: Readonly<Record<string, Check>> = {
       state === 'gone'
         ? brokers.some(({ tokens }) => tokens?.some(({ knownSerial }) => knownSerial === serial))
         : state !== 'unusable';
-    const single = versions.find((one) => replicasOf(one).filter(isThere).length < 2);
+    const single = versions.find((one) => replicasOf(one).filter(isThere).length < neededReplicas(one));
     // The token may be configured at a broker that was not read.
     if (!isWhole && single?.replicas.some(({ state }) => state === 'gone')) return PARTIAL;
     const isProven = (replica: Versions[number]['replicas'][number]): boolean =>
       isThere(replica) && replica.state !== 'untested';
     // An untested replica is neither lost nor proven.
-    if (single === undefined && versions.some((one) => replicasOf(one).filter(isProven).length < 2)) {
+    if (
+      single === undefined &&
+      versions.some((one) => replicasOf(one).filter(isProven).length < neededReplicas(one))
+    ) {
       return { unknown: unknownCause('untestedReplica') };
     }
     return single !== undefined && `version ${single.version} has fewer than two replicas`;

@@ -135,7 +135,7 @@ export class ClaimedKeys {
     if (claim.pair !== undefined) return claim.pair;
     const { key, version, names } = claim;
     const published = await this.#agent.call(`pkcs11: read the public key of ${key}`, (client, options) =>
-      client.getPublicKey({ key, version, passive: true }, options),
+      client.getPublicKey({ key, version, all: true, passive: true }, options),
     );
     const found = keyVersion(published);
     if (found === undefined) {

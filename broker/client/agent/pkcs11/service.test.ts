@@ -534,7 +534,7 @@ describe('certificates', () => {
     vi.advanceTimersByTime(60_000);
     await nextTurn();
     expect(broker.getPublicKey.mock.calls.flatMap(([input]) => ('passive' in input ? [] : input))).toEqual([
-      { key: 'ec', version: 2 },
+      { key: 'ec', version: 2, all: true },
     ]);
   });
 

@@ -159,7 +159,7 @@ export class KeyVersions {
     try {
       const label = `pkcs11: read the public key of ${key}`;
       return await this.#agent.call(label, (client, options) =>
-        client.getPublicKey({ key, ...input }, options),
+        client.getPublicKey({ key, ...input, all: true }, options),
       );
     } catch (error) {
       const refusals = ['POLICY_DENIED', 'REQUEST_INVALID', 'KEY_UNUSABLE'];

@@ -152,7 +152,7 @@ export const KEY_ALARMS = {
   'rotation-version-unsuitable': {
     severity: 'warning',
     about: 'keys',
-    cause: 'A key in a plan already has a next version, which is affected too or has another algorithm.',
+    cause: 'A key already has a next version, which lacks the settings of its rotation or is affected too.',
     ends: 'Revoke that version.',
   },
   'rotation-token-affected': {

@@ -169,12 +169,6 @@ export const TOKEN_ALARMS = {
     cause: 'A key is on one token, although the broker could replicate it to another.',
     ends: 'A rotation spreads the key, or the policy sets `rotation.spread` to false.',
   },
-  'key-pair-on-single-token': {
-    severity: 'warning',
-    about: 'keys',
-    cause: 'A key that needs a separate key pair on each token is on only one.',
-    ends: 'A version on several tokens takes over, or the policy sets `rotation.spread` to false.',
-  },
   'key-spreading': {
     severity: 'info',
     about: 'keys',

@@ -1,5 +1,6 @@
 /** Dry-runs a bulk rotation: lists the keys, their order, and what each would wait for. */
 
+import { needsKeyPerToken } from '../../../../hsm-adapters/algorithms.ts';
 import { isLogKeyName } from '../../../../policy/names/key-name.ts';
 import type { VersionUse } from '../../../audit/entry/version-use.ts';
 import { commandName, lastmile } from '../../../common/command-hint.ts';
@@ -10,7 +11,7 @@ import { isSupersedable, type RotationRow } from '../../../state/tables/rotation
 import { problemText } from '../../blockers/blocker.ts';
 import type { KeyVersion } from '../../key-catalog.ts';
 import { unsuspendedState } from '../../key-state.ts';
-import { newestOwn } from '../../new-key-request.ts';
+import { newestOwn, nextKey } from '../../new-key-request.ts';
 import { earliestUse } from '../../provenance.ts';
 import { mayServe, replicasOf } from '../../replicas.ts';
 import type { FirmwareHistory } from '../../tokens/firmware-history.ts';
@@ -183,5 +184,16 @@ function outlookOf(
     rotation.waitMs !== undefined && who !== '' && `${who} to see the next version`,
   ].filter(Boolean);
   const outlook = people.length > 0 ? 'needs-person' : waits.length > 0 ? 'waits' : 'by-itself';
-  return { version, rotation, outlook, why: [...people, ...waits].join('; ') };
+  return {
+    version,
+    rotation,
+    outlook,
+    why: [...people, ...waits, ...placementNotes(version, request)].join('; '),
+  };
+}
+
+function placementNotes(version: KeyVersion, { changes = {} }: RotationRequest): readonly string[] {
+  if (changes.tokens !== undefined || version.objects.length < 2 || needsKeyPerToken(version.spec)) return [];
+  if (!needsKeyPerToken(nextKey(version, changes).spec)) return [];
+  return ['its next version cannot be replicated, and goes on one token'];
 }

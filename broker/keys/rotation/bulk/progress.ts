@@ -2,9 +2,11 @@
 
 import { type Alarm, alarm } from '../../../common/alarms/alarm.ts';
 import { commandName, lastmileLine } from '../../../common/command-hint.ts';
+import { decodeKeyChanges } from '../../../state/encodings/key-changes.ts';
 import type { PlanKey, PlanRow, PlanTerms } from '../../../state/tables/plan-rows.ts';
 import { type Blocker, problemText } from '../../blockers/blocker.ts';
 import { blockerAlarms } from '../../blockers/blocker-alarms.ts';
+import { tokensOfVersion } from '../../replicas.ts';
 import type { FirmwareHistory } from '../../tokens/firmware-history.ts';
 import type { Rotation } from '../rotation-state.ts';
 import { blockedRotation } from '../rotation-state.ts';
@@ -36,9 +38,10 @@ export function progressOf(
   obstacles: ReadonlyMap<string, Blocker>,
   generationTime: KeyGenerationTime,
   history: FirmwareHistory | undefined,
-  { catalog, rotations, clock }: PlanSources,
+  { catalog, keys: tokens, rotations, clock }: PlanSources,
 ): Progress {
   const isAffected = affectedToken(plan.selectors);
+  const changes = decodeKeyChanges(plan.algorithm);
   const keys = plan.keys.map((one): KeyProgress => {
     const rotation = rotations().of(one.key);
     if (rotation?.plan !== plan.id || rotation.step === 'deactivate') {
@@ -50,7 +53,8 @@ export function progressOf(
           why: inUse === undefined ? 'no version is in use' : 'rolled back or cancelled',
         };
       // A compromised or lost version is replaced at once on any available token, so its successor may be affected too.
-      const flaw = unsuitableReason(inUse, plan.algorithm, isAffected, history);
+      const holders = changes.tokens && tokensOfVersion(inUse, tokens).map(({ name }) => name);
+      const flaw = unsuitableReason(inUse, changes, isAffected, history, holders);
       if (flaw === undefined) return { ...one, state: 'replaced', why: '' };
       return {
         ...one,

@@ -4,16 +4,18 @@ import type { KeyPolicy } from '../../../../policy/decision.ts';
 import type { LogReader } from '../../../audit/reader/log-reader.ts';
 import { lastmile } from '../../../common/command-hint.ts';
 import { Failure } from '../../../common/errors/failure.ts';
+import { decodeKeyChanges, type KeyChanges } from '../../../state/encodings/key-changes.ts';
 import type { Freezes } from '../../../state/freezes.ts';
 import type { RotationRow } from '../../../state/tables/rotation-rows.ts';
 import { type Blocker, blockerOf, frozenBlocker } from '../../blockers/blocker.ts';
 import type { KeyConsumers } from '../../consumers/key-consumers.ts';
 import type { KeyAdministration } from '../../key-administration.ts';
 import type { KeyCatalog, KeyVersion } from '../../key-catalog.ts';
-import { newestOwn } from '../../new-key-request.ts';
+import { newestOwn, unmetChange } from '../../new-key-request.ts';
 import type { TokenKeys } from '../../token-keys.ts';
 import type { FirmwareHistory } from '../../tokens/firmware-history.ts';
 import type { Rotations } from '../key-rotation.ts';
+import { unsuitableBlocker } from '../rotation-state.ts';
 import type { affectedToken } from './selectors.ts';
 
 export interface PlanSources {
@@ -30,17 +32,16 @@ export interface PlanSources {
   readonly clock: { readonly now: () => number };
 }
 
-/** Returns why a version is unsuitable as the plan's replacement, or undefined. An empty `algorithm` accepts any. */
+/** Returns why a version is unsuitable as the plan's replacement, or undefined. For `holders`, see `unmetChange`. */
 export function unsuitableReason(
   version: KeyVersion,
-  algorithm: string,
+  changes: KeyChanges,
   isAffected: ReturnType<typeof affectedToken>,
   history: FirmwareHistory | undefined,
+  holders?: readonly string[],
 ): string | undefined {
   if (isAffected !== undefined && history?.bornOn(version).some(isAffected)) return 'affected too';
-  return algorithm === '' || version.algorithms.some((one) => one === algorithm)
-    ? undefined
-    : `not for ${algorithm}`;
+  return unmetChange(version, changes, holders);
 }
 
 /** Returns why the next version cannot be created now, or would be affected too. Undefined if nothing blocks it. */
@@ -51,6 +52,7 @@ export function rotationBlocker(
   { catalog, administration, freezes, terms }: PlanSources,
 ): Blocker | undefined {
   const versions = catalog.versions(key);
+  const changes = decodeKeyChanges(algorithm);
   // A compromised version needs a successor. One that an operator suspended or deactivated does not.
   if (
     catalog.find(key, 0) === undefined &&
@@ -64,17 +66,11 @@ export function rotationBlocker(
   }
   const next = newestOwn(versions);
   if (next?.state === 'pre-activation') {
-    const flaw = unsuitableReason(next, algorithm, isAffected, history);
-    if (flaw === undefined) return undefined;
-    return {
-      id: 'rotation-version-unsuitable',
-      version: next.version,
-      fact: `an operator: its next version already exists and is ${flaw}`,
-      advice: `: revoke it with ${lastmile`keys compromise KEY@VERSION --reason '…'`}`,
-    };
+    const flaw = unsuitableReason(next, changes, isAffected, history);
+    return flaw === undefined ? undefined : unsuitableBlocker(next, flaw);
   }
   try {
-    const { holders } = administration.checkNext(key, [], algorithm, { spread: terms(key)?.rotation.spread });
+    const { holders } = administration.checkNext(key, changes, { spread: terms(key)?.rotation.spread });
     const frozen = holders.find(({ name }) => freezes.isFrozen('token', name));
     if (frozen !== undefined) {
       return { ...frozenBlocker('token', frozen.name), fact: `token ${frozen.name}, which is frozen` };

@@ -6,9 +6,11 @@ import type { LogPosition as _lastmile_v1_LogPosition, LogPosition__Output as _l
 export interface CreateKeyResponse {
   'versions'?: (_lastmile_v1_KeyVersion)[];
   'log'?: (_lastmile_v1_LogPosition | null);
+  'soleToken'?: (string);
 }
 
 export interface CreateKeyResponse__Output {
   'versions': (_lastmile_v1_KeyVersion__Output)[];
   'log': (_lastmile_v1_LogPosition__Output | null);
+  'soleToken': (string);
 }

@@ -1,5 +1,6 @@
 // Original file: broker/proto/lastmile/v1/admin.proto
 
+import type { KeyChanges as _lastmile_v1_KeyChanges, KeyChanges__Output as _lastmile_v1_KeyChanges__Output } from '../../lastmile/v1/KeyChanges.ts';
 
 export interface PrepareKeyVersionRequest {
   'key'?: (string);
@@ -8,6 +9,7 @@ export interface PrepareKeyVersionRequest {
   'algorithm'?: (string);
   'verifiersChecked'?: (string);
   'overruleWorkloads'?: (boolean);
+  'changes'?: (_lastmile_v1_KeyChanges | null);
 }
 
 export interface PrepareKeyVersionRequest__Output {
@@ -17,4 +19,5 @@ export interface PrepareKeyVersionRequest__Output {
   'algorithm': (string);
   'verifiersChecked': (string);
   'overruleWorkloads': (boolean);
+  'changes': (_lastmile_v1_KeyChanges__Output | null);
 }

@@ -6,9 +6,11 @@ import type { LogPosition as _lastmile_v1_LogPosition, LogPosition__Output as _l
 export interface PrepareKeyVersionResponse {
   'version'?: (_lastmile_v1_KeyVersion | null);
   'log'?: (_lastmile_v1_LogPosition | null);
+  'soleToken'?: (string);
 }
 
 export interface PrepareKeyVersionResponse__Output {
   'version': (_lastmile_v1_KeyVersion__Output | null);
   'log': (_lastmile_v1_LogPosition__Output | null);
+  'soleToken': (string);
 }

@@ -1,5 +1,6 @@
 // Original file: broker/proto/lastmile/v1/admin.proto
 
+import type { KeyChanges as _lastmile_v1_KeyChanges, KeyChanges__Output as _lastmile_v1_KeyChanges__Output } from '../../lastmile/v1/KeyChanges.ts';
 import type { Long } from '@grpc/proto-loader';
 
 export interface RotateKeyRequest {
@@ -11,6 +12,7 @@ export interface RotateKeyRequest {
   'verifiersChecked'?: (string);
   'noWait'?: (boolean);
   'overruleWorkloads'?: (boolean);
+  'changes'?: (_lastmile_v1_KeyChanges | null);
   '_overlapSeconds'?: "overlapSeconds";
   '_keepSeconds'?: "keepSeconds";
 }
@@ -24,6 +26,7 @@ export interface RotateKeyRequest__Output {
   'verifiersChecked': (string);
   'noWait': (boolean);
   'overruleWorkloads': (boolean);
+  'changes': (_lastmile_v1_KeyChanges__Output | null);
   '_overlapSeconds'?: "overlapSeconds";
   '_keepSeconds'?: "keepSeconds";
 }

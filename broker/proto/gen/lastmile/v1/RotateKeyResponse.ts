@@ -6,9 +6,11 @@ import type { LogPosition as _lastmile_v1_LogPosition, LogPosition__Output as _l
 export interface RotateKeyResponse {
   'rotation'?: (_lastmile_v1_Rotation | null);
   'log'?: (_lastmile_v1_LogPosition | null);
+  'soleToken'?: (string);
 }
 
 export interface RotateKeyResponse__Output {
   'rotation': (_lastmile_v1_Rotation__Output | null);
   'log': (_lastmile_v1_LogPosition__Output | null);
+  'soleToken': (string);
 }

@@ -1,5 +1,6 @@
 // Original file: broker/proto/lastmile/v1/admin.proto
 
+import type { KeyChanges as _lastmile_v1_KeyChanges, KeyChanges__Output as _lastmile_v1_KeyChanges__Output } from '../../lastmile/v1/KeyChanges.ts';
 import type { Long } from '@grpc/proto-loader';
 
 export interface RotationPlanSettings {
@@ -14,6 +15,7 @@ export interface RotationPlanSettings {
   'withUnknown'?: (boolean);
   'again'?: (boolean);
   'overruleWorkloads'?: (boolean);
+  'changes'?: (_lastmile_v1_KeyChanges | null);
   '_overlapSeconds'?: "overlapSeconds";
   '_keepSeconds'?: "keepSeconds";
 }
@@ -30,6 +32,7 @@ export interface RotationPlanSettings__Output {
   'withUnknown': (boolean);
   'again': (boolean);
   'overruleWorkloads': (boolean);
+  'changes': (_lastmile_v1_KeyChanges__Output | null);
   '_overlapSeconds'?: "overlapSeconds";
   '_keepSeconds'?: "keepSeconds";
 }
