@@ -182,7 +182,7 @@ counterpart('the Java library', [MAVEN, JAVAC], () => {
   test("a program connects with the test container's profiles", async () => {
     await using container = await startTestContainer();
     expect(await program('Receipts', 'service', { LASTMILE_TEST_URL: container.url })).toBe(
-      'valid: true\ndenied: true\n',
+      'verified\ndenied: true\n',
     );
   }, 600_000);
 

@@ -1,11 +1,14 @@
 // @module-tag slow
 
-/** The long round of clients.test.ts: credentials expire, connections are forgotten and brokers die. */
+/** The long round of clients.test.ts: credentials expire, connections are forgotten, brokers die, and the previous release's libraries run. */
 
+import { mkdirSync } from 'node:fs';
 import { afterAll, beforeAll, expect, it } from 'vitest';
 import { NetworkPath } from '../fakes/network/network-path.ts';
 import { CREDENTIAL_LIFETIME_MS, certificateOf, POD, targetOf } from './clients/deployment.ts';
+import { Driver, hex } from './clients/driver.ts';
 import { keepSigning } from './clients/load.ts';
+import { installPrevious } from './clients/previous.ts';
 import {
   clients,
   connect,
@@ -14,6 +17,7 @@ import {
   drivers,
   inEach,
   LANGUAGES,
+  message,
   opened,
   pod,
   SIGN,
@@ -26,6 +30,53 @@ const until = (time: number) => eventually(() => expect(Date.now()).toBeGreaterT
 
 beforeAll(startClients);
 afterAll(() => opened.disposeAsync());
+
+it.each(LANGUAGES)(
+  "the previous release's %s library works, and shares data with this one",
+  async (language) => {
+    const directory = deployment.home.path(`${language}-previous`);
+    mkdirSync(directory);
+    const driver = opened.adopt(new Driver(await installPrevious(language, directory)), (each) =>
+      each.kill(),
+    );
+    const old = await driver.connect(deployment.profile(certificateOf(`app/${language}`)));
+    const current = clients[language];
+
+    const { signature } = await eventually(() => old.call('sign', SIGN));
+    const { mac } = await old.call('mac', { key: 'shared/mac', message });
+    for (const [call, request] of [
+      ['verify', { ...SIGN, signature }],
+      ['verifyMac', { key: 'shared/mac', message, mac }],
+    ] as const) {
+      for (const client of [old, current])
+        expect(await client.call(call, request)).toMatchObject({ valid: true });
+      expect(await old.call(call, { ...request, message: hex('other') })).toMatchObject({ valid: false });
+    }
+    const claims = { sub: language, aud: 'bank' };
+    const { jwt } = await old.call('signJwt', { key: 'shared/jwt', claims, lifetimeSeconds: 600 });
+    expect(await old.call('verifyJwt', { key: 'shared/jwt', jwt })).toMatchObject({ claims });
+    expect((await old.call('getPublicKey', { key: SIGN.key })).pem).toContain('PUBLIC KEY');
+
+    for (const algorithm of ['A256GCM', 'RSA-OAEP-256']) {
+      const key = `own/${language}-${algorithm.toLowerCase()}`;
+      await deployment.operator.run(`keys create ${key} --purpose encrypt --algorithm ${algorithm}`);
+      await deployment.untilActive(key, 1);
+      const stored = [];
+      for (const writer of [old, current])
+        stored.push((await writer.call('seal', { key, plaintext: message })).sealed);
+      stored.push((await old.call('encrypt', { key, plaintext: message })).ciphertext);
+      await deployment.rotate(key, 2);
+      for (const sealed of stored) {
+        const rewrapped = await old.call('rewrap', { key, sealed });
+        for (const reader of [old, current]) {
+          const opened = await reader.call('open', { key, sealed: rewrapped.sealed });
+          expect(opened).toMatchObject({ plaintext: message, version: 2 });
+        }
+      }
+    }
+    expect(await driver.end()).toBe(0);
+  },
+);
 
 it('no client fails a call when its certificate is renewed, and one that is renewed late recovers', async () => {
   const expiry = Date.now() + 30_000;

@@ -11,11 +11,15 @@ import { createHash, verify, X509Certificate } from 'node:crypto';
 import { cpSync, statSync } from 'node:fs';
 import { createLocalJWKSet, decodeJwt, decodeProtectedHeader, importSPKI, jwtVerify } from 'jose';
 import { afterAll, beforeAll, describe, expect, it, vi } from 'vitest';
+import { connect as connectSdk } from '../../broker/client/client.ts';
 import { codec } from '../../broker/proto/codec.ts';
 import { must, ROOT } from '../counterparts/support.ts';
+import { aesV3Envelope } from '../fakes/aes-envelope-v3.ts';
 import { textForms } from '../fakes/commands/text-forms.ts';
 import { SvidIssuer } from '../fakes/identity/svid-files.ts';
 import { FakeWorkloadApi } from '../fakes/identity/workload-api.ts';
+import { runLastmile, startInstance } from '../fakes/instance/instance.ts';
+import { allowPayments } from '../fakes/instance/instance-clients.ts';
 import { startTestContainer } from '../fakes/instance/test-container.ts';
 import { DEAD_ENDS, type DeadEnd, HangingBalancer } from '../fakes/network/dead-ends.ts';
 import { NetworkPath } from '../fakes/network/network-path.ts';
@@ -66,9 +70,6 @@ describe('operations', () => {
     expect(await verifiesLocally(client, signed)).toBe(true);
     const { signature } = signed;
     expect(await client.call('verify', { ...SIGN, signature })).toMatchObject({ valid: true, version: 1 });
-    expect(await client.call('verify', { ...SIGN, message: hex('other'), signature })).toMatchObject({
-      valid: false,
-    });
 
     const digest = createHash('sha256').update(message, 'hex').digest('hex');
     const der = await client.call('sign', {
@@ -158,9 +159,6 @@ describe('operations', () => {
       expect(await client.call('verifyMac', { key: 'shared/mac', message, mac })).toMatchObject({
         valid: true,
       });
-      expect(await client.call('verifyMac', { key: 'shared/mac', message: hex('other'), mac })).toMatchObject(
-        { valid: false },
-      );
       expect(await client.call('decrypt', { ...BOUND, ciphertext })).toMatchObject({ plaintext: message });
     }
   });
@@ -179,6 +177,87 @@ describe('operations', () => {
         ciphertext,
         associatedData: hex('row 8'),
       });
+    },
+  );
+});
+
+describe('verdicts', () => {
+  const FAILED = { reason: 'VERIFICATION_FAILED', performed: 'yes', metadata: { version: '1' } };
+
+  it.each(LANGUAGES)('%s fails for a signature or a MAC that is not valid', async (language) => {
+    const client = clients[language];
+    const { signature } = await client.call('sign', SIGN);
+    const digest = createHash('sha256').update('other').digest('hex');
+    for (const forged of [
+      { message: hex('other'), signature },
+      { digest, signature },
+      { message, signature: '00'.repeat(64) },
+    ])
+      expect(await client.refusal('verify', { key: SIGN.key, ...forged })).toMatchObject(FAILED);
+    const { mac } = await client.call('mac', { key: 'shared/mac', message });
+    const forged = { key: 'shared/mac', message: hex('other'), mac };
+    expect(await client.refusal('verifyMac', forged)).toMatchObject(FAILED);
+  });
+
+  it('every client tells an unfinished search from a forgery', async () => {
+    const request = { key: 'own/mac', message };
+    await deployment.operator.run(`keys create ${request.key} --purpose mac --algorithm HS256`);
+    await deployment.untilActive(request.key, 1);
+    const { mac } = await clients[LANGUAGES[0]].call('mac', request);
+    // The broker tries eight versions for a MAC.
+    for (let version = 2; version <= 9; version += 1) await deployment.rotate(request.key, version);
+    await inEach(async (language) => {
+      expect(await clients[language].refusal('verifyMac', { ...request, mac }), language).toMatchObject({
+        reason: 'VERIFICATION_INCOMPLETE',
+        performed: 'yes',
+      });
+      const pinned = await clients[language].call('verifyMac', { ...request, mac, version: 1 });
+      expect(pinned, language).toMatchObject({ valid: true, version: 1 });
+    });
+  });
+});
+
+describe('input that would be lost', () => {
+  const LOSSY_JSON = ['{"a":NaN}', '{"a":1,"a":2}', '{"a":9007199254740993}', '{"a":"\\ud800"}'];
+  const LOSSY_CLAIMS = {
+    typescript: ['new Set([1])', 'new Map([[1, 2]])', 'Promise.resolve(1)', 'NaN'].map((v) => `{a: [${v}]}`),
+    python: ['{1}', '{1: 2}', 'threading.Event()', 'float("nan")', '2**53 + 1'].map((v) => `{"a": [${v}]}`),
+    go: [...LOSSY_JSON, Buffer.from('{"a":"\xff"}', 'latin1')],
+    java: LOSSY_JSON,
+  };
+
+  it.each(LANGUAGES)('%s signs no claims that JSON would lose or change', async (language) => {
+    const request = (source: string) => ({
+      key: 'shared/jwt',
+      lifetimeSeconds: 60,
+      claimsSource: hex(source),
+    });
+    const { jwt } = await clients[language].call('signJwt', request('{"a": [1]}'));
+    expect(decodeJwt(jwt)).toMatchObject({ a: [1] });
+    for (const source of LOSSY_CLAIMS[language]) {
+      expect(await clients[language].refusal('signJwt', request(source)), String(source)).toMatchObject({
+        reason: 'REQUEST_INVALID',
+        performed: 'no',
+      });
+    }
+  });
+
+  // The compilers of Go and Java refuse a misspelt field.
+  it.each(LANGUAGES.filter((language) => language === 'typescript' || language === 'python'))(
+    '%s refuses a misspelt field',
+    async (language) => {
+      for (const call of ['seal', 'encrypt']) {
+        const misspelt = { key: BOUND.key, plaintext: message, aad: 'row 7' };
+        expect((await clients[language].refusal(call, misspelt)).message).toContain('aad');
+      }
+    },
+  );
+
+  it.each(LANGUAGES.filter((language) => language !== 'go'))(
+    '%s refuses a field of another call',
+    async (language) => {
+      const request = { key: 'shared/mac', message, associatedData: hex('row 7') };
+      expect((await clients[language].refusal('mac', request)).message).toMatch(/associated_?data/i);
     },
   );
 });
@@ -212,7 +291,7 @@ describe('shared data', () => {
     );
 
   it('each client opens what each other one sealed, before and after `re-encrypt` and `rewrap`', async () => {
-    const { home, operator } = deployment;
+    const { home } = deployment;
     const rows = [];
     for (const writer of LANGUAGES) {
       for (const size of [0, 21, FRAME_BYTES, 2 * FRAME_BYTES + 1]) {
@@ -223,8 +302,7 @@ describe('shared data', () => {
     await expectAllOpen(rows, 1);
     await expectOutstanding(1, rows.length);
 
-    await operator.run(`keys rotate ${ROW.key} --reason scheduled`);
-    await deployment.untilActive(ROW.key, 2);
+    await deployment.rotate(ROW.key, 2);
     for (const [n, { sealed }] of rows.entries()) home.write(`rows/${n}`, Buffer.from(sealed, 'hex'));
     await home
       .as('migrator')
@@ -234,8 +312,7 @@ describe('shared data', () => {
     await expectOutstanding(1, 0);
     await expectOutstanding(2, rows.length);
 
-    await operator.run(`keys rotate ${ROW.key} --reason scheduled`);
-    await deployment.untilActive(ROW.key, 3);
+    await deployment.rotate(ROW.key, 3);
     // Each client rewraps one row of each writer.
     for (const [n, row] of rows.entries()) {
       const client = clients[LANGUAGES[n % LANGUAGES.length]];
@@ -260,17 +337,66 @@ describe('shared data', () => {
     }
   });
 
-  it.each(LANGUAGES)('%s writes version 4, and can refuse version 3', async (language) => {
-    const profile = deployment.profile(certificateOf(`app/${language}`));
-    const client = await drivers[language].connect({ ...profile, refuseAesEnvelopeV3: true });
-    const { sealed } = await client.call('seal', { ...BOUND, plaintext: message });
-    expect(textOf(sealed)).toMatch(/^lastmile-envelope-v4\n/);
-    for (const reader of [client, ...Object.values(clients)])
-      expect(await reader.call('open', { ...BOUND, sealed })).toMatchObject({ plaintext: message });
-    const older = sealed.replace(hex('envelope-v4'), hex('envelope-v3'));
-    expect(await client.refusal('open', { ...BOUND, sealed: older })).toMatchObject(rejected(/version 3/));
-    await client.call('close');
+  it('every client refuses version 3 under an AES key, until the command in its error has converted it', async () => {
+    const { home } = deployment;
+    const row = { key: BOUND.key, associatedData: BOUND.associatedData };
+    await using sdk = await connectSdk(deployment.profile(certificateOf('migrator')));
+    const stored = await aesV3Envelope(sdk, { key: row.key, plaintext: SECRET, associatedData: 'row 7' });
+    const old = { ...row, sealed: hex(stored) };
+    const command = 're-encrypt --new-data-key --allow-aes-envelope-v3';
+    const refused = {
+      ...rejected(new RegExp(`lastmile ${command}.*allow_?aes_?envelope_?v3`, 'i')),
+      performed: 'no',
+    };
+    await inEach(async (language) => {
+      const profile = deployment.profile(certificateOf(`app/${language}`));
+      const allowing = await drivers[language].connect({ ...profile, allowAesEnvelopeV3: true });
+      const refusing = await drivers[language].connect({ ...profile, refuseAesEnvelopeV3: true });
+      for (const client of [clients[language], refusing])
+        expect(await client.refusal('open', old), language).toMatchObject(refused);
+      expect(await allowing.call('open', old), language).toMatchObject({ plaintext: hex(SECRET) });
+      for (const client of [clients[language], allowing]) {
+        expect(await client.refusal('rewrap', old), language).toMatchObject(refused);
+        const { sealed } = await client.call('seal', { ...row, plaintext: message });
+        expect(textOf(sealed), language).toMatch(/^lastmile-envelope-v4\n/);
+      }
+      for (const client of [allowing, refusing]) await client.call('close');
+    });
+
+    home.write('old-rows/7', stored);
+    await home.as('migrator').run(`${command} old-rows --key ${row.key} --associated-data 'row 7'`);
+    await inEach(async (language) => {
+      const opened = await clients[language].call('open', { ...row, sealed: hex(home.read('old-rows/7')) });
+      expect(opened, language).toMatchObject({ plaintext: hex(SECRET) });
+    });
   });
+
+  it.each(['A256GCM', 'RSA-OAEP-256'])(
+    'every client rewraps an envelope under %s, but keeps no data key of a compromised version',
+    async (algorithm) => {
+      const key = `own/stolen-${algorithm.toLowerCase()}`;
+      await deployment.operator.run(`keys create ${key} --purpose encrypt --algorithm ${algorithm}`);
+      await deployment.untilActive(key, 1);
+      const stored = await inEach(async (language) => {
+        const client = clients[language];
+        const { sealed } = await client.call('seal', { key, plaintext: message });
+        const { ciphertext } = await client.call('encrypt', { key, plaintext: message });
+        return { language, ciphertext, sealed: (await client.call('rewrap', { key, sealed })).sealed };
+      });
+      await deployment.rotate(key, 2);
+      await deployment.operator.run(`keys compromise ${key}@1 --still-decrypt --reason drill`);
+      for (const { language, sealed, ciphertext } of stored) {
+        const client = clients[language];
+        expect(await eventually(() => client.refusal('rewrap', { key, sealed })), language).toMatchObject({
+          reason: 'KEY_UNUSABLE',
+          performed: 'no',
+        });
+        expect(await client.call('open', { key, sealed }), language).toMatchObject({ plaintext: message });
+        const direct = await client.call('rewrap', { key, sealed: ciphertext });
+        expect(direct, language).toMatchObject({ version: 2 });
+      }
+    },
+  );
 
   it.each(LANGUAGES)('%s names the operation that a denied call needs', async (language) => {
     const { sealed } = await clients[language].call('seal', { ...BOUND, plaintext: message });
@@ -370,6 +496,28 @@ describe('key sets', () => {
       await clients[verifier].refusal('verifyJwt', { key, jwt: tokens[0].jwt });
       await clients[verifier].call('verifyJwt', { key, jwt: tokens.at(-1).jwt });
     });
+  });
+});
+
+it('every client refuses to export one public key of several, and returns them all on request', async () => {
+  // The cluster has only one token.
+  const instance = await startInstance({
+    prepare: (directory) => allowPayments(directory, 'pairs', 'own/*'),
+  });
+  opened.defer(() => instance.stop());
+  const key = 'own/pairs';
+  const kind = '--purpose sign --algorithm Ed25519 --token a --token b'.split(' ');
+  await runLastmile(['keys', 'create', key, ...kind, '--instance', instance.directory]);
+  await inEach(async (language) => {
+    const client = await drivers[language].connect({ instance: instance.directory, profile: 'payments' });
+    expect(await client.refusal('getPublicKey', { key }), language).toMatchObject({
+      reason: 'REQUEST_INVALID',
+      message: expect.stringContaining(`${key}@1 has 2 key pairs`),
+    });
+    const { pem } = await client.call('getPublicKey', { key, all: true });
+    expect(pem.match(/BEGIN PUBLIC KEY/g), language).toHaveLength(2);
+    expect(JSON.parse((await client.call('getKeySet', { key })).jwks).keys, language).toHaveLength(2);
+    await client.call('close');
   });
 });
 

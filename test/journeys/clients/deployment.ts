@@ -3,8 +3,10 @@
 import { expect } from 'vitest';
 import { connect } from '../../../broker/client/client.ts';
 import { attestationOf, FakeIssuer } from '../../fakes/identity/issuers.ts';
+import { VendorModule } from '../../fakes/vendor-module.ts';
 import { createCluster } from '../harness/cluster.ts';
 import { eventually, type Site, spiffeId } from '../harness/site.ts';
+import { softHsmToken, type Token } from '../harness/tokens.ts';
 
 export const POD = spiffeId('kubernetes/ns/payments/sa/api');
 export const CREDENTIAL_LIFETIME_MS = 10_000;
@@ -28,7 +30,7 @@ const KEYS = {
   approved: SIGNING,
 };
 
-/** Each language has the identities `app/LANGUAGE` and `renewing/LANGUAGE`. */
+/** Each language has the identities `app/LANGUAGE` and `renewing/LANGUAGE`. A test creates its own keys under `own/`. */
 function rules() {
   const workloads = [spiffeId('app/*'), spiffeId('renewing/*'), POD, spiffeId('migrator')];
   const signing = (key: string, terms: object) => ({
@@ -42,7 +44,7 @@ function rules() {
     {
       id: 'shared',
       workloads,
-      keys: ['shared/sign', 'shared/data', 'shared/rows', 'shared/mac'],
+      keys: ['shared/sign', 'shared/data', 'shared/rows', 'shared/mac', 'own/*'],
       operations: EVERY_OPERATION.filter((operation) => operation !== 'sign-jwt'),
     },
     { id: 'jwt', workloads, keys: ['shared/jwt', 'shared/tokens'], operations: ['sign-jwt'] },
@@ -63,6 +65,14 @@ function rules() {
   ];
 }
 
+/** SoftHSM2 has no RSA-OAEP with SHA-256. */
+function tokenWithOaep(site: Site, opened: AsyncDisposableStack): Token {
+  const token = softHsmToken(site, 'hsm', 0);
+  const device = opened.adopt(new VendorModule(token.module, { oaepSha256: true }), (each) => each.remove());
+  const environment = { ...token.environment, ...device.environment };
+  return { ...token, module: device.module, profile: 'generic', environment };
+}
+
 export class Deployment {
   readonly kubernetes = new FakeIssuer('kubernetes');
   readonly sites: Site[];
@@ -75,9 +85,10 @@ export class Deployment {
   }
 
   static async start(opened: AsyncDisposableStack, languages: readonly string[]): Promise<Deployment> {
-    const deployment = new Deployment(
-      await createCluster(opened, ['prod.example/lastmile/1', 'prod.example/lastmile/2']),
-    );
+    const origins = ['prod.example/lastmile/1', 'prod.example/lastmile/2'];
+    let shared: Token | undefined;
+    const tokenOf = (site: Site) => (shared ??= tokenWithOaep(site, opened));
+    const deployment = new Deployment(await createCluster(opened, origins, undefined, tokenOf));
     await deployment.#configure();
     const { home, sites, operator } = deployment;
     await home.start();
@@ -126,6 +137,12 @@ export class Deployment {
         expect(await client.listKeys({ keys: [key] })).toMatchObject([{ activeVersion: version }]),
       );
     }
+  }
+
+  /** Rotates a key that has no consumers, and waits until its new `version` is active. */
+  async rotate(key: string, version: number): Promise<void> {
+    await this.operator.run(`keys rotate ${key} --reason scheduled`);
+    await this.untilActive(key, version);
   }
 
   vote(verb: 'approve' | 'reject', id: string): Promise<string> {

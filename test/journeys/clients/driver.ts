@@ -11,18 +11,18 @@
  *
  * | op | Request | Result |
  * | --- | --- | --- |
- * | connect | instance and profile, or inline, a profile as an object; defaultDeadlineMs; refuseAesEnvelopeV3; workloadApi, an address for the language's SPIFFE library | |
+ * | connect | instance and profile, or inline, a profile as an object; defaultDeadlineMs; allowAesEnvelopeV3; refuseAesEnvelopeV3; workloadApi, an address for the language's SPIFFE library | |
  * | close | | |
  * | sign | message or digest; der | signature, version, leafIndex |
  * | verify | message or digest; signature, der | valid, version |
- * | signJwt | claims, lifetimeSeconds | jwt, version |
+ * | signJwt | claims, or claimsSource, the bytes of an expression for TypeScript and Python and of JSON for Go and Java; lifetimeSeconds | jwt, version |
  * | encrypt | plaintext | ciphertext, version |
  * | decrypt | ciphertext | plaintext, version |
  * | reEncrypt | ciphertext | ciphertext, version |
  * | generateDataKey | length | plaintext, wrapped, version |
  * | mac | message | mac, version |
  * | verifyMac | message, mac | valid, version |
- * | getPublicKey | | pem, version |
+ * | getPublicKey | all | pem, version |
  * | seal | plaintext | sealed, version |
  * | open | sealed | plaintext, version |
  * | rewrap | sealed | sealed, version |

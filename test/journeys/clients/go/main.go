@@ -34,12 +34,12 @@ type request struct {
 	ID                                                                     int
 	Op, Client, Instance, Profile, WorkloadAPI, Key, Algorithm             string
 	JWT, Method                                                            string
-	Sealed, Request                                                        hexBytes
+	Sealed, Request, ClaimsSource                                          hexBytes
 	Inline                                                                 *lastmile.Profile
 	DeadlineMs                                                             *time.Duration
 	DefaultDeadlineMs                                                      time.Duration
 	Version, LifetimeSeconds, Length                                       uint32
-	WaitForApproval, DER, RefuseAESEnvelopeV3                              bool
+	WaitForApproval, DER, All, AllowAESEnvelopeV3, RefuseAESEnvelopeV3     bool
 	Message, Digest, Signature, Plaintext, Ciphertext, AssociatedData, MAC hexBytes
 	Claims                                                                 json.RawMessage
 	Context                                                                *pb.RequestContext
@@ -64,6 +64,9 @@ func connect(ctx context.Context, r request) (*lastmile.Client, error) {
 	}
 	if r.DefaultDeadlineMs != 0 {
 		options = append(options, lastmile.WithTimeout(r.DefaultDeadlineMs*time.Millisecond))
+	}
+	if r.AllowAESEnvelopeV3 {
+		options = append(options, lastmile.AllowAESEnvelopeV3())
 	}
 	if r.RefuseAESEnvelopeV3 {
 		options = append(options, lastmile.RefuseAESEnvelopeV3())
@@ -150,6 +153,9 @@ func run(r request) (object, error) {
 		out, err := client.Verify(ctx, in)
 		return object{"valid": out.GetValid(), "version": out.GetVersion()}, err
 	case "signJwt":
+		if r.ClaimsSource != nil {
+			r.Claims = json.RawMessage(r.ClaimsSource)
+		}
 		out, err := client.SignJWT(ctx, &pb.SignJwtRequest{
 			Key: r.Key, Version: r.Version, Algorithm: r.Algorithm, Context: r.Context, WaitForApproval: r.WaitForApproval,
 			Claims: r.Claims, LifetimeSeconds: r.LifetimeSeconds,
@@ -215,7 +221,7 @@ func run(r request) (object, error) {
 	case "call":
 		return callMethod(ctx, client, r)
 	case "getPublicKey":
-		out, err := client.GetPublicKey(ctx, &pb.GetPublicKeyRequest{Key: r.Key, Version: r.Version})
+		out, err := client.GetPublicKey(ctx, &pb.GetPublicKeyRequest{Key: r.Key, Version: r.Version, All: r.All})
 		return object{"pem": out.GetPem(), "version": out.GetVersion()}, err
 	}
 	envelope, err := aead.NewKMSEnvelopeAEADWithContext(aead.AES256GCMKeyTemplate(), client.AEAD(r.Key))

@@ -107,6 +107,8 @@ def run(op, client, deadline_ms=None, **request):
     if op == "tinkDecrypt":
         tink = envelope(clients[client], request["key"])
         return {"plaintext": tink.decrypt(request["ciphertext"], request["associated_data"])}
+    if "claims_source" in request:
+        request["claims"] = eval(bytes.fromhex(request.pop("claims_source")))
     request["timeout"] = deadline_ms and deadline_ms / 1000
     if "context" in request:
         request["context"] = lastmile.RequestContext(**request["context"])
@@ -118,7 +120,8 @@ def run(op, client, deadline_ms=None, **request):
 def outcome(request):
     try:
         return {"result": run(**{snake_case(name): value for name, value in request.items()})}
-    except (TinkError, jwt.InvalidTokenError) as error:
+    # Python refuses an unknown keyword with a TypeError.
+    except (TinkError, jwt.InvalidTokenError, TypeError) as error:
         return {"error": {"message": str(error)}}
     except lastmile.LastmileError as error:
         fields = {name: getattr(error, name) for name in ("reason", "performed", "message", "metadata")}

@@ -1,6 +1,7 @@
 // Drives the packaged SDK. See ../driver.ts for the protocol.
 
 import { createInterface } from 'node:readline';
+import { runInThisContext } from 'node:vm';
 import { errors } from 'jose';
 import { connect, LastmileError } from 'lastmile-client';
 import protobuf from 'protobufjs';
@@ -16,6 +17,7 @@ const BYTES = [
   'mac',
   'sealed',
   'request',
+  'claimsSource',
 ];
 const clients = new Map();
 const respond = (response) => process.stdout.write(`${JSON.stringify(response)}\n`);
@@ -27,6 +29,10 @@ protos.loadSync('lastmile/v1/key_use.proto');
 
 /** The operations whose fields differ from those of the SDK's method. */
 const ADAPTED = {
+  signJwt(client, { claimsSource, ...input }, options) {
+    const claims = claimsSource === undefined ? input.claims : runInThisContext(`(${claimsSource})`);
+    return client.signJwt({ ...input, claims }, options);
+  },
   async seal(client, input, options) {
     const { ciphertext, version } = await client.seal(input, options);
     return { sealed: ciphertext, version };
@@ -53,14 +59,8 @@ const ADAPTED = {
   },
 };
 
-function connectWith({ instance, profile, inline, defaultDeadlineMs, refuseAesEnvelopeV3 }) {
-  return connect({
-    instance,
-    profile: inline ?? profile,
-    deadlineMs: defaultDeadlineMs,
-    strict: true,
-    refuseAesEnvelopeV3,
-  });
+function connectWith({ profile, inline, defaultDeadlineMs, workloadApi: _inProfile, ...options }) {
+  return connect({ ...options, profile: inline ?? profile, deadlineMs: defaultDeadlineMs });
 }
 
 async function run({ op, client, deadlineMs, context, waitForApproval, der, ...input }) {

@@ -137,8 +137,7 @@ public final class Driver {
               ? client.verify(key, bytes(in.message()), bytes(in.signature()), options)
               : client.verifyDigest(key, bytes(in.digest()), bytes(in.signature()), options);
       case "signJwt" ->
-          client.signJwt(
-              key, in.claims().toString(), Duration.ofSeconds(in.lifetimeSeconds()), options);
+          client.signJwt(key, in.claimsJson(), Duration.ofSeconds(in.lifetimeSeconds()), options);
       case "encrypt" -> client.encrypt(key, bytes(in.plaintext()), options);
       case "decrypt" -> client.decrypt(key, bytes(in.ciphertext()), options);
       case "reEncrypt" -> client.reEncrypt(key, bytes(in.ciphertext()), options);
@@ -177,6 +176,9 @@ public final class Driver {
     }
     if (in.defaultDeadlineMs() != null) {
       builder.defaultDeadline(Duration.ofMillis(in.defaultDeadlineMs()));
+    }
+    if (in.allowAesEnvelopeV3()) {
+      builder.allowAesEnvelopeV3();
     }
     if (in.refuseAesEnvelopeV3()) {
       builder.refuseAesEnvelopeV3();

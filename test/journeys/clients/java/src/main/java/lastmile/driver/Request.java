@@ -1,5 +1,7 @@
 package lastmile.driver;
 
+import static java.nio.charset.StandardCharsets.UTF_8;
+
 import com.google.gson.JsonObject;
 import java.time.Duration;
 import java.util.ArrayList;
@@ -21,6 +23,7 @@ record Request(
     Long deadlineMs,
     Long defaultDeadlineMs,
     Map<String, Object> inline,
+    boolean allowAesEnvelopeV3,
     boolean refuseAesEnvelopeV3,
     String sealed,
     String jwt,
@@ -30,6 +33,7 @@ record Request(
     Map<String, String> context,
     boolean waitForApproval,
     boolean der,
+    boolean all,
     String message,
     String digest,
     String signature,
@@ -39,6 +43,7 @@ record Request(
     String associatedData,
     Map<String, String> encryptionContext,
     JsonObject claims,
+    String claimsSource,
     long lifetimeSeconds,
     int length) {
   private static final Map<String, Function<String, Option>> CONTEXT =
@@ -51,6 +56,12 @@ record Request(
           Option::reason,
           "ticket",
           Option::ticket);
+
+  String claimsJson() {
+    return claimsSource == null
+        ? claims.toString()
+        : new String(HexFormat.of().parseHex(claimsSource), UTF_8);
+  }
 
   Option[] deadline() {
     return deadlineMs == null
@@ -74,6 +85,9 @@ record Request(
     }
     if (der) {
       options.add(Option.der());
+    }
+    if (all) {
+      options.add(Option.all());
     }
     if (associatedData != null) {
       options.add(Option.associatedData(HexFormat.of().parseHex(associatedData)));
