@@ -590,7 +590,8 @@ func (*SignStreamResponse_Error) isSignStreamResponse_Outcome() {}
 type VerifyRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Key   string                 `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`
-	// 0 tries the active version, and then older ones that the caller may use, newest first: eight at most.
+	// 0 tries the active version, and then older ones that the caller may use, newest first: all for a signature,
+	// and eight at most for a MAC.
 	Version uint32 `protobuf:"varint,2,opt,name=version,proto3" json:"version,omitempty"`
 	// Optional if the key version has only one algorithm.
 	Algorithm string `protobuf:"bytes,3,opt,name=algorithm,proto3" json:"algorithm,omitempty"`
@@ -739,8 +740,8 @@ type VerifyResponse struct {
 	Valid bool                   `protobuf:"varint,1,opt,name=valid,proto3" json:"valid,omitempty"`
 	// The version that matched. If none did, the first one that was tried.
 	Version uint32 `protobuf:"varint,2,opt,name=version,proto3" json:"version,omitempty"`
-	// True if no version matched, and an older one was not tried, because of the limit of eight or because its rule has
-	// other limits. To try such a version, name it.
+	// True if no version matched, but one that might was not tried: the input may be genuine. To try such a version,
+	// name it.
 	VersionsUntried bool `protobuf:"varint,3,opt,name=versions_untried,json=versionsUntried,proto3" json:"versions_untried,omitempty"`
 	unknownFields   protoimpl.UnknownFields
 	sizeCache       protoimpl.SizeCache
