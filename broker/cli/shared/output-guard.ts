@@ -92,8 +92,9 @@ export class OutputGuard {
     this.#requireNoInput(output, fileId(path));
     if (size === 0) return;
     const advice = `${OTHER_FILE}, or delete this one if nothing needs it`;
-    if (output.kind === 'new-secret')
+    if (output.kind === 'new-secret') {
       throw overwrites(output, 'not empty, and may be an earlier secret', advice);
+    }
     if (isPrivateKey(path)) throw overwrites(output, 'a private key', advice);
   }
 }

@@ -85,8 +85,9 @@ function probeDirectory(directory: string): void {
 
 function probeReplacement(path: string, file: Stats, directory: Stats): void {
   const owners = [0, file.uid, directory.uid];
-  if ((directory.mode & STICKY) !== 0 && !owners.includes(process.geteuid?.() ?? 0))
+  if ((directory.mode & STICKY) !== 0 && !owners.includes(process.geteuid?.() ?? 0)) {
     throw systemError('EPERM');
+  }
   try {
     accessSync(path, constants.W_OK);
   } catch (error) {

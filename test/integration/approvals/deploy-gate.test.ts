@@ -237,7 +237,7 @@ it.each([
   [`verify ${KEY} app.tar ./app.tar --trust trust.yaml`, '`./app.tar` is given twice'],
   [`verify ${KEY} app.tar - --trust trust.yaml`, 'only be verified alone'],
   [`verify ${KEY} app.tar alice.pub --trust trust.yaml --proof app.tar.proof`, 'each file has its own'],
-  [`sign ${KEY} app.tar --proof app.tar`, 'a file of its own'],
+  [`sign ${KEY} app.tar --proof app.tar`, "one of the command's inputs"],
 ])('rejects `%s`', async (line, message) => {
   expect(await run(line)).toMatchObject({ code: 2, err: expect.stringContaining(message) });
 });
