@@ -278,10 +278,10 @@ describe('batches', () => {
   });
 });
 
-it('warns if --alias is used on the Unix socket while VAULT_ADDR is set, as requests for a real Vault would be redirected', async () => {
+it('refuses --alias on the Unix socket while VAULT_ADDR is set, as requests for a real Vault would be redirected', async () => {
   onTestFinished(() => void vi.unstubAllEnvs());
   vi.stubEnv('VAULT_ADDR', 'https://vault.invalid');
-  expect((await start(['--alias', 'a=b'])).log).toEqual([expect.stringContaining('--transit-port')]);
+  await expect(start(['--alias', 'a=b'])).rejects.toThrow('--transit-port');
   expect((await start(['--alias', 'a=b', '--transit-port', '0'])).log).toEqual([]);
 });
 

@@ -3,6 +3,7 @@
 import { createServer, type IncomingMessage, STATUS_CODES } from 'node:http';
 import type { Duplex } from 'node:stream';
 import type { Service } from '../core/service.ts';
+import { UsageError } from '../core/settings.ts';
 import { Refusal } from './parameters.ts';
 import { PORT_OPTIONS, TransitPort } from './port.ts';
 import { Router } from './router.ts';
@@ -34,10 +35,12 @@ export const TRANSIT: Service = {
   start(agent, path) {
     const router = new Router(agent);
     const port = TransitPort.open(agent.settings, path);
-    if (port === undefined && agent.settings.text('alias') && /^http/.test(process.env['VAULT_ADDR'] ?? ''))
-      agent.log(
-        'transit: VAULT_AGENT_ADDR also redirects the URLs of your Vault: to use both, as in a sops file, give --transit-port',
+    // sops would store Lastmile's ciphertext for a recipient in Vault whose key has the name of an alias.
+    if (port === undefined && agent.settings.text('alias') && /^http/.test(process.env['VAULT_ADDR'] ?? '')) {
+      throw new UsageError(
+        '--alias would also answer for the Vault at VAULT_ADDR: unset it, or give --transit-port',
       );
+    }
     const onPort = new WeakSet<Duplex>();
     const timeoutMs = Math.min(agent.settings.durationMs('read-timeout'), 2 ** 31 - 1);
     /** Node enforces its own request timeouts only on a server that listens. */
