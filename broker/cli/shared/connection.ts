@@ -204,12 +204,7 @@ export function connectOptions(
   flags: ConnectionFlags,
   listener: 'target' | 'control',
 ): ConnectOptions {
-  const other = listener === 'target' ? 'control' : 'target';
-  if (flags[other] !== undefined) {
-    const whose =
-      listener === 'target' ? 'workloads, at --target' : 'operators, auditors and approvers, at --control';
-    context.warn?.(`ignoring --${other}: this command is for ${whose}`);
-  }
+  requireOwnAddress(flags, listener);
   const profile = selectedProfile(context, flags, listener);
   if (profile.login !== undefined && flags.certificate === undefined) checkLogin(profile, listener);
   if (listener === 'control' && (profile.evidence ?? profile.onBehalfOf) !== undefined) {
@@ -232,6 +227,16 @@ export function connectOptions(
     deadlineMs: flags.timeout,
     maxAttempts: CLI_ATTEMPTS,
   };
+}
+
+/** Ignoring the only address that was given would send the command to the client profile's broker instead. */
+function requireOwnAddress(flags: ConnectionFlags, listener: 'target' | 'control'): void {
+  const other = listener === 'target' ? 'control' : 'target';
+  if (flags[other] === undefined || flags[listener] !== undefined) return;
+  const whose = listener === 'target' ? 'workloads' : 'operators, auditors and approvers';
+  throw new CliError(EXIT.usage, `--${other} would have no effect: this command is for ${whose}`, {
+    advice: `give the broker's address with --${listener}, or remove --${other} to use the client profile's`,
+  });
 }
 
 /** Returns the certificate file if the selected client profile is a person's login. @throws CliError if it has expired */

@@ -62,16 +62,20 @@ describe('an option without effect', () => {
 });
 
 describe("the other listener's address", () => {
-  it('gets a warning', async () => {
-    shell.answers('GetStatus', { state: 'serving' });
-    const run = await shell.run(['status', '--target', '127.0.0.1:1']);
-    expect(run).toMatchObject({ code: 0, err: expect.stringContaining('ignoring --target: ') });
+  it.each([
+    ['status --target', 'GetStatus', '--control'],
+    ['random 3 --as payments --control', 'GenerateRandom', '--target'],
+  ])("is refused in `%s`, which would reach the client profile's broker", async (line, method, meant) => {
+    shell.forgetWhatWas();
+    shell.answers(method, {});
+    const { code, err } = await shell.run([...line.split(' '), shell.broker.target]);
+    expect([code, err, shell.seen]).toEqual([2, expect.stringContaining(`with ${meant}`), undefined]);
   });
 
-  it('is reported as one JSON document on stderr with --json, which keeps stdout valid JSON', async () => {
+  it('may accompany the right address', async () => {
     shell.answers('GenerateRandom', { random: Buffer.from('abc'), log: { origin: 'o', leafIndex: 1 } });
-    const run = await shell.run('random 3 --as payments --json --control 127.0.0.1:1'.split(' '));
-    expect([run.code, JSON.parse(run.out).random]).toEqual([0, 'YWJj']);
-    expect(JSON.parse(run.err)).toEqual({ warnings: [expect.stringMatching(/^ignoring --control/)] });
+    const both = ['--target', shell.broker.target, '--control', shell.broker.target];
+    const run = await shell.run(['random', '3', '--as', 'payments', ...both]);
+    expect(run).toMatchObject({ code: 0, out: 'abc', err: '' });
   });
 });
