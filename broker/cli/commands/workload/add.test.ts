@@ -286,6 +286,16 @@ it.each([
   expect(JSON.parse((await run('workload remove app --json')).out).endsCertificates).toBe(false);
 });
 
+it('removal exits 5 while another rule admits the workload, until it is frozen', async () => {
+  onTestFinished(() => cli.answers('ListFreezes', {}));
+  activate(RULE, { ...RULE, id: 'everyone', workloads: ['spiffe://example.org/workload/*'] });
+  const { code, err } = await run('workload remove app');
+  expect([code, err]).toEqual([5, expect.stringMatching(/everyone.*lastmile freeze workload/s)]);
+  activate(RULE, { ...RULE, id: 'everyone', workloads: ['spiffe://example.org/workload/*'] });
+  cli.answers('ListFreezes', { freezes: [{ kind: 'workload', subject: APP }] });
+  expect((await run('workload remove app')).code).toBe(0);
+});
+
 it('removal ends the certificates before it proposes anything, and not in a dry run', async () => {
   activate(RULE);
   const frozen: unknown[] = [];

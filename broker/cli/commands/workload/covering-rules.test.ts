@@ -187,7 +187,8 @@ describe('`workload remove`', () => {
   async function removeFrom(limits: object, rules: object[]) {
     writeFileSync(POLICY, stringify({ version: 1, limits, rules }, { aliasDuplicateObjects: false }));
     const { code, err } = await cli.run(['workload', 'remove', 'app']);
-    expect(code, err).toBe(0);
+    // The team's rule still admits the workload.
+    expect(code, err).toBe(5);
     return parse(written());
   }
 

@@ -160,5 +160,7 @@ it("reports the gain of removing a rule whose guard held back another rule's req
   const guarded = { ...MINTER, guards: [{ unique: 'request.jwt.sub' }] };
   const limited = { ...MINTER, id: 'z', limits: [{ max: 9, per: '1h', by: 'key' }] };
   activate(guarded, limited);
-  expect((await remove()).gains.lines).toEqual([expect.stringContaining('gains wider sign-jwt with a/b')]);
+  const { code, out } = await run('workload remove minter --json');
+  expect(code).toBe(5);
+  expect(JSON.parse(out).gains.lines).toEqual([expect.stringContaining('gains wider sign-jwt with a/b')]);
 });

@@ -57,9 +57,8 @@ export async function removeWorkload(
   const endsCertificates = endCertificates !== undefined;
   const changed = [rules.length, renews, endsCertificates].some(Boolean);
   const isBlocked = isSole && ownCertificate(findProfile(instance, name)?.certificate) !== undefined;
-  const freeze = isBlocked
-    ? ''
-    : `; to block it now, run ${lastmile`freeze workload ${spiffeId} --reason removed`}`;
+  const freeze = isBlocked ? '' : `; ${freezeAdvice(spiffeId)}`;
+  const remaining = await remainingAccess(client, { spiffeId, remainingRules, isSole, isBlocked, dryRun });
   return {
     json: {
       name,
@@ -76,15 +75,43 @@ export async function removeWorkload(
     },
     text: () => text + pendingText(proposal, steps),
     verdict() {
-      if (remainingRules.length > 0) {
-        context.warn?.(`other rules still grant ${name} access: ${remainingRules.join(', ')}${freeze}`);
-      }
+      const granted = `other rules still grant ${name} access: ${remainingRules.join(', ')}`;
+      if (remaining === 'notable') context.warn?.(granted + freeze);
       if (isPending && !isBlocked) {
         context.warn?.(`${name} keeps its access until ${pendingEvent(proposal)}${freeze}`);
       }
       requireDelivered(instance, steps);
+      if (remaining === 'open') {
+        throw new CliError(EXIT.incomplete, granted, { advice: freezeAdvice(spiffeId) });
+      }
     },
   };
+}
+
+function freezeAdvice(spiffeId: string): string {
+  return `to block it now, run ${lastmile`freeze workload ${spiffeId} --reason removed`}`;
+}
+
+interface Removal {
+  readonly spiffeId: string;
+  readonly remainingRules: readonly string[];
+  /** No other workload or person has the SPIFFE ID. */
+  readonly isSole: boolean;
+  /** The removal ends its certificate. */
+  readonly isBlocked: boolean;
+  readonly dryRun: boolean;
+}
+
+/** Returns `open` if the removed workload can still use keys under other rules. */
+async function remainingAccess(
+  client: ControlClient,
+  removal: Removal,
+): Promise<'none' | 'notable' | 'open'> {
+  if (removal.remainingRules.length === 0) return 'none';
+  if (removal.dryRun || removal.isBlocked || !removal.isSole) return 'notable';
+  const { freezes } = await client.admin('ListFreezes', {});
+  const isFrozen = freezes.some(({ kind, subject }) => kind === 'workload' && subject === removal.spiffeId);
+  return isFrozen ? 'none' : 'open';
 }
 
 function findWorkload(instance: Instance, name: string): { own: Instance['rules']; spiffeId: string } {

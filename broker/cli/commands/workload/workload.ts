@@ -44,7 +44,7 @@ export function addWorkloadCommands(program: Command, context: CliContext): void
   });
   declare('remove', {
     description:
-      "Remove a workload's access. Ends at once and permanently the certificates that Lastmile's CAs issued to it, unless another workload shares its SPIFFE ID, and removes the rules that `workload add` wrote. Keeps the keys, and lists any other rule that still matches. If the removal of the rules needs votes, or in a cluster, proposes it. For operators.",
+      "Remove a workload's access. Ends at once and permanently the certificates that Lastmile's CAs issued to it, unless another workload shares its SPIFFE ID, and removes the rules that `workload add` wrote. Keeps the keys, and exits 5 if another rule still admits the workload. If the removal of the rules needs votes, or in a cluster, proposes it. For operators.",
     arguments: { '<name>': { help: 'name of the workload', parse: workloadName } },
     options: REMOVE_OPTIONS,
     examples: ['lastmile workload remove orders'],
