@@ -65,18 +65,18 @@ const linesOf = (before: object, after: object) => diffLines(diff(read(before), 
 const entry = (settings: object) => ({
   keys: [{ id: 'cards', keys: ['shop/*'], owner: 'shop', ...settings }],
 });
-const MONTH = entry({ destroyAfter: '30d' });
+const QUARTER = entry({ destroyAfter: '90d' });
 
 it.each<[object, object, string]>([
-  [MONTH, entry({ destroyAfter: '1s' }), '  destroyAfter: "30d" becomes "1s"'],
-  [entry({}), entry({ destroyAfter: '1s' }), '  destroyAfter: the default "7d" becomes "1s"'],
-  [MONTH, entry({}), '  destroyAfter: "30d" becomes the default "7d"'],
-  [{}, MONTH, 'for the keys that join the entry cards: destroyAfter: the default "7d" becomes "30d"'],
-  [MONTH, {}, 'for the keys that leave the entry cards: destroyAfter: "30d" becomes the default "7d"'],
+  [QUARTER, entry({ destroyAfter: '1s' }), '  destroyAfter: "90d" becomes "1s"'],
+  [entry({}), entry({ destroyAfter: '1s' }), '  destroyAfter: the default "30d" becomes "1s"'],
+  [QUARTER, entry({}), '  destroyAfter: "90d" becomes the default "30d"'],
+  [{}, QUARTER, 'for the keys that join the entry cards: destroyAfter: the default "30d" becomes "90d"'],
+  [QUARTER, {}, 'for the keys that leave the entry cards: destroyAfter: "90d" becomes the default "30d"'],
   [
-    MONTH,
+    QUARTER,
     entry({ id: 'new', destroyAfter: '1s' }),
-    'for the keys that move from the entry cards to new: destroyAfter: "30d" becomes "1s"',
+    'for the keys that move from the entry cards to new: destroyAfter: "90d" becomes "1s"',
   ],
   [
     entry({ residency: 'eu' }),

@@ -53,7 +53,7 @@ it.each([
   ['retire.after', { retire: { after: '1d' } }, { retire: { after: '2d' } }],
   ['residency', { residency: 'eu' }, {}],
   ['destroyAfter', {}, { destroyAfter: '1d' }],
-  ['destroyAfter', { destroyAfter: '30d' }, {}],
+  ['destroyAfter', { destroyAfter: '90d' }, {}],
   ['anyDigest', {}, { anyDigest: true }],
   ['maxDecryptions', { maxDecryptions: 3 }, {}],
   ['canary', { canary: true }, {}],
@@ -88,7 +88,7 @@ it('a calendar that delays a rotation weakens the key entry', () => {
 });
 
 it('renaming a key entry or writing out a default grants nothing', () => {
-  expect(gains(entry({ canary: true }), entry({ canary: true, id: 'f', destroyAfter: '168h' }))).toEqual([]);
+  expect(gains(entry({ canary: true }), entry({ canary: true, id: 'f', destroyAfter: '720h' }))).toEqual([]);
 });
 
 const governed = { governance: votes() };

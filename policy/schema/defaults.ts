@@ -7,7 +7,7 @@ export const DEFAULT_DURATIONS = {
   publishMaxAge: '5m',
   waitLimit: '1d',
   lookback: '7d',
-  destroyAfter: '7d',
+  destroyAfter: '30d',
   maxDoubt: '1s',
 } as const;
 

@@ -140,7 +140,7 @@ export const keyTerms = z
     destroyAfter: duration
       .optional()
       .describe(
-        'The delay before a version is destroyed. During it the version is unusable and the destruction can be cancelled. Defaults to `7d`.',
+        'The delay before a version is destroyed. During it the version is unusable and the destruction can be cancelled. Defaults to `30d`.',
       ),
     anyDigest: z
       .boolean()

@@ -4,7 +4,6 @@ import { ENCRYPTING } from '../../../policy/operations.ts';
 import { isSharedDataKey } from '../../audit/entry/entry-details.ts';
 import type { Entry } from '../../audit/entry/entry-format.ts';
 import type { KeyVersion } from '../key-catalog.ts';
-import { isImported } from '../provenance.ts';
 import { digestAsNumber, hasSubset, sumOf } from './digest-sums.ts';
 
 /** Reads the audit log, newest entry first. */
@@ -305,15 +304,17 @@ export function sharingReason({ shared }: Outstanding, abandonCommand: string): 
   return `the log does not show how many values use each shared data key (${shared} in all). Those keys stay in the count: re-encrypt all your data, and then destroy the version with ${abandonCommand}`;
 }
 
-/** Explains why ciphertexts may exist that this log does not record. Empty if all were created through this broker. */
+/** Explains why data may need the version without any entry in the audit log. Empty if the broker has made all of it. */
 export function undercountReason({
   purpose,
   spec,
   provenance,
   name,
 }: Pick<KeyVersion, 'purpose' | 'spec' | 'provenance' | 'name'>): string {
-  if (purpose !== 'encrypt') return '';
-  if (spec.type === 'rsa') return `anyone with the public key of ${name} can encrypt without the broker`;
+  if (provenance === 'bound') return 'it was on its token before, where other applications may still use it';
   if (provenance === 'adopted') return `this version of ${name} was adopted, and its earlier use is unknown`;
-  return isImported({ provenance }) ? `${name} was used elsewhere before` : '';
+  // An imported signing key has an original elsewhere, and its signatures need only the public key.
+  if (purpose === 'sign') return '';
+  if (spec.type === 'rsa') return `anyone with the public key of ${name} can encrypt without the broker`;
+  return provenance === 'imported' ? `${name} was used elsewhere before` : '';
 }

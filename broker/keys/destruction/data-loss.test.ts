@@ -1,7 +1,7 @@
 // @module-tag heavy
 
 import { hash } from 'node:crypto';
-import { afterEach, beforeEach, expect, it } from 'vitest';
+import { afterEach, beforeEach, describe, expect, it } from 'vitest';
 import { ABSENCE } from '../../../test/fakes/cluster/absences.ts';
 import { type KeysBroker, KeysCluster } from '../../../test/fakes/cluster/keys-cluster.ts';
 import { once } from '../../../test/fakes/cluster/memory-cluster.ts';
@@ -90,7 +90,7 @@ it('the leader runs a destruction scheduled at any broker, even after a restart'
   await b.destructions.begin(asked);
   await once(a, () => a.destructions.list()[0]?.by === 'alice');
   await all.stop(a);
-  all.clock.jump(8 * 86_400_000);
+  all.clock.jump(31 * 86_400_000);
   a = await all.start('a', { store: a.store });
   await once(b, () => b.states('k')[0] === 'destroyed' && b.destructions.list().length === 0);
   expect([all.token.objects, b.keys.bindings('k#1')]).toEqual([[], []]);
@@ -100,7 +100,7 @@ it('a due destruction waits for an absent member without an audit entry, and the
   await b.destructions.begin(asked);
   await portOf(AbsenceRows, b.store).begin(['gone'], ABSENCE);
   await all.stop(a);
-  all.clock.jump(8 * 86_400_000);
+  all.clock.jump(31 * 86_400_000);
   a = await all.start('a', { store: a.store });
   await once(a, () => /absent since a database failover/.test(a.destructions.list()[0]!.problem));
   await expectAlarm('key-change-awaits-cluster', destructionAlarms(a.destructions, Date.now()));
@@ -115,7 +115,7 @@ it('a non-leader broker shows why the leader cannot carry out a scheduled key de
   await b.destructions.begin(asked);
   made(b, 'late');
   await all.stop(a);
-  all.clock.jump(8 * 86_400_000);
+  all.clock.jump(31 * 86_400_000);
   a = await all.start('a', { store: a.store });
   await once(
     b,
@@ -137,7 +137,7 @@ it("refuses to destroy a key version if another broker's log has lost entries", 
 /** Restarts the leader after the waiting period, and waits until it reports the problem. */
 async function expectHeld(problem: RegExp): Promise<void> {
   await all.stop(a);
-  all.clock.jump(8 * 86_400_000);
+  all.clock.jump(31 * 86_400_000);
   a = await all.start('a', { store: a.store });
   await once(a, () => problem.test(a.destructions.list()[0]?.problem));
   expect(all.token.objects).toHaveLength(1);
@@ -166,4 +166,77 @@ it("waits if another broker's log loses entries during the waiting period", asyn
   const alarm = await expectAlarm('destruction-has-gaps', destructionAlarms(a.destructions, Date.now()));
   expect(commandsOf(alarm)[1]).toContain('--despite-gaps');
   expect(a.destructions.list()[0].problem).toMatch(/with `lastmile keys destroy --despite-gaps`$/);
+});
+
+describe('data that no audit log counts', () => {
+  const macs = { operation: 'mac', generation: 0, token: '', uses: 1, unexpiring: 1, expiresAt: 0, pinnedAt: '' };
+  const other = { ...asked, key: 'other' };
+
+  async function deactivated(algorithm: string, provenance = 'created'): Promise<void> {
+    await a.create(other.key, algorithm);
+    await a.lifecycle.change('deactivate', other.key, 1);
+    await b.cluster.catchUp();
+    for (const { store, catalog } of [a, b]) {
+      store.sql('UPDATE key_version SET provenance = ? WHERE name = ?').run(provenance, other.key);
+      await catalog.reload();
+    }
+  }
+
+  it.each([
+    ['RSA-OAEP-256', 'created', 'anyone with the public key'],
+    ['A256GCM', 'imported', 'used elsewhere'],
+    ['HS256', 'imported', 'used elsewhere'],
+    ['A256GCM', 'bound', 'other applications'],
+    ['ES256', 'bound', 'other applications'],
+    ['ES256', 'adopted', 'was adopted'],
+  ])('stops the destruction of a version for %s that was %s, unless the gap is accepted', async (algorithm, provenance, reason) => {
+    await deactivated(algorithm, provenance);
+    await expect(a.destructions.check(other, signal)).rejects.toThrow(
+      new RegExp(`${reason}.*keys destroy other@1 --despite-gaps`),
+    );
+    expect((await a.destructions.check({ ...other, despiteGaps: true }, signal)).gaps).toHaveLength(1);
+  });
+
+  it.each([
+    ['ES256', 'created'],
+    ['ES256', 'imported'],
+    ['HS256', 'created'],
+  ])('does not include an unused version for %s that was %s', async (algorithm, provenance) => {
+    await deactivated(algorithm, provenance);
+    expect((await a.destructions.check(other, signal)).gaps).toEqual([]);
+  });
+
+  it('includes a MAC that another broker made, and an accepted gap does not hold the destruction', async () => {
+    await deactivated('HS256');
+    b.ownLog.uses.push({ ...macs, key: other.key, version: 1 });
+    await expect(a.destructions.check(other, signal)).rejects.toThrow('has made MACs');
+    const { gaps } = await a.destructions.check({ ...other, despiteGaps: true }, signal);
+    await a.destructions.begin({ ...other, without: gaps.map(({ id }) => id) });
+    await all.stop(a);
+    all.clock.jump(31 * 86_400_000);
+    a = await all.start('a', { store: a.store });
+    await once(b, () => b.states(other.key)[0] === 'destroyed');
+  });
+
+  it('holds from the start a destruction that was scheduled without accepting it', async () => {
+    await deactivated('RSA-OAEP-256');
+    await b.destructions.begin(other);
+    await once(a, () => a.destructions.list()[0]?.problem.includes('anyone with the public key'));
+    const alarm = await expectAlarm('destruction-has-gaps', destructionAlarms(a.destructions, Date.now()));
+    expect(commandsOf(alarm).map((words) => words.join(' '))).toEqual([
+      'keys resume other@1 --reason advised',
+      'keys destroy other@1 --despite-gaps --reason advised',
+    ]);
+  });
+
+  it("holds a due destruction if another broker's log shows a MAC by then", async () => {
+    await deactivated('HS256');
+    await b.destructions.begin(other);
+    b.ownLog.uses.push({ ...macs, key: other.key, version: 1 });
+    await all.stop(a);
+    all.clock.jump(31 * 86_400_000);
+    a = await all.start('a', { store: a.store });
+    await once(a, () => a.destructions.list()[0]?.problem.includes('has made MACs'));
+    expect(a.states(other.key)).toEqual(['destroy-scheduled']);
+  });
 });

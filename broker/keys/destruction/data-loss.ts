@@ -19,6 +19,7 @@ import { type AcceptedLoss, destroyCommand } from './destroy-command.ts';
 import type { CountGap, Evidence, LogEvidence } from './log-evidence.ts';
 import { isSecret, type Read } from './read-search.ts';
 import { isRecent, judgeReads, type RecentReads } from './recent-reads.ts';
+import { uncountedData } from './uncounted-data.ts';
 import { type OutputSources, requireExpired } from './valid-output.ts';
 
 export interface DataLossSources extends OutputSources {
@@ -40,27 +41,44 @@ export interface CheckedLoss {
   readonly readWarning: string;
 }
 
-/** `gaps` includes the uncounted members. @throws errors from the audit log; Failure if a peer does not respond */
+/** `gaps` includes the uncounted members and data. @throws errors from the audit log; Failure if a peer does not respond */
 export async function outstandingIn(
-  { sharedUses, logEvidence, clock }: DataLossSources,
+  { sharedUses, logEvidence, reader, clock }: DataLossSources,
   version: KeyVersion,
   acceptedReads: readonly AcceptedRead[],
   signal: AbortSignal,
 ): Promise<Dependents> {
   const counted = await sharedUses.outstanding(version, signal);
+  const isMac = version.purpose === 'mac';
+  const ownUses = isMac ? await reader.versionUses(version.name) : [];
+  const otherUses = isMac ? await sharedUses.usesAtPeers([version], 'listed') : [];
+  const uncounted = uncountedData(version, [...ownUses, ...otherUses]);
   // Ask after the count, which can take long.
   const { readHistory, ...evidence } = await logEvidence.of(version, signal);
   // A member that was removed since the count has given no evidence.
-  const former = version.purpose === 'encrypt' ? await sharedUses.uncounted(version) : [];
+  const former = isSecret(version) ? await sharedUses.uncounted(version) : [];
   const members = [...memberGaps(counted.uncounted), ...memberGaps(former)];
   const byOrigin = new Map(members.map((gap) => [gap.id, gap]));
   const formerReads = isSecret(version) ? await sharedUses.readGaps(version) : [];
   const history = { ...readHistory, gaps: [...readHistory.gaps, ...formerReads] };
   const reads = judgeReads(version, history, acceptedReads, clock);
-  return { ...counted, ...evidence, reads, gaps: [...byOrigin.values(), ...evidence.gaps] };
+  return { ...counted, ...evidence, reads, gaps: [...byOrigin.values(), ...evidence.gaps, ...uncounted] };
 }
 
-export function memberGaps(uncounted: readonly UncountedMember[] = []): CountGap[] {
+/** Makes the part of the last check that asks no peer, and so is cheap enough for every poll. @throws see `requireComplete` */
+export async function refuseKnownGaps(
+  { sharedUses, logEvidence, reader }: DataLossSources,
+  version: KeyVersion,
+  without: readonly string[],
+): Promise<void> {
+  const ownUses = version.purpose === 'mac' ? await reader.versionUses(version.name) : [];
+  const former = isSecret(version) ? await sharedUses.uncounted(version) : [];
+  const ownGaps = isSecret(version) ? await logEvidence.ownGaps(version) : [];
+  const gaps = [...memberGaps(former), ...ownGaps, ...uncountedData(version, ownUses)];
+  requireComplete(version, gaps, without, former);
+}
+
+function memberGaps(uncounted: readonly UncountedMember[] = []): CountGap[] {
   return uncounted.map((member) => ({ id: member.origin, reason: uncountedReason(member) }));
 }
 
@@ -69,7 +87,7 @@ export function reasonsOf(gaps: readonly CountGap[]): string {
 }
 
 /** @throws Failure CONFLICT if the count has a gap that `without` does not name */
-export function requireComplete(
+function requireComplete(
   { name, version }: KeyVersion,
   gaps: readonly CountGap[],
   without: readonly string[],
@@ -78,14 +96,14 @@ export function requireComplete(
 ): void {
   const open = gaps.filter(({ id }) => !without.includes(id));
   if (open.length === 0) return;
-  const what = `${name}@${version} may have ciphertexts`;
+  const what = `${name}@${version} may still be needed`;
   const reasons = `, because ${reasonsOf(open)}`;
   // A scheduled destruction has no request. Its alarm has the commands.
   const how =
     requested === undefined
       ? commandName('keys destroy --despite-gaps')
       : destroyCommand(`${name}@${version}`, { ...requested, despiteGaps: true });
-  const advice = `. Re-encrypt all your data. Then, to accept the loss of any that remain, destroy the version with ${how}`;
+  const advice = `. Move all your data to another version. Then, to accept the loss of any that remains, destroy the version with ${how}`;
   const awaited = uncounted.find(({ origin, isAwaited }) => isAwaited && !without.includes(origin));
   if (awaited === undefined) {
     throw new Blocked({

@@ -24,7 +24,8 @@ import { Destructions, type DestructionsOptions } from './destructions.ts';
 const KEY = 'app/box';
 const ALICE = 'spiffe://example.org/human/alice';
 const HOUR = 3_600_000;
-const WEEK = 168 * HOUR;
+/** The default waiting period. */
+const WAIT = 30 * 24 * HOUR;
 const asked = { key: KEY, version: 1, abandoned: 0, by: ALICE, reason: 'a year old' };
 const { signal } = new AbortController();
 
@@ -170,12 +171,12 @@ describe('scheduled destruction of a key version', () => {
     await destructions.check(signer, signal);
   });
 
-  it('waits a week, then destroys the version on every token and audits each step', async () => {
+  it('waits 30 days, then destroys the version on every token and audits each step', async () => {
     await destructions.check(asked, signal);
     expect((await destructions.begin(asked)).state).toBe('destroy-scheduled');
-    expect(destructions.list()).toMatchObject([{ key: KEY, dueAt: now + WEEK, problem: '' }]);
+    expect(destructions.list()).toMatchObject([{ key: KEY, dueAt: now + WAIT, problem: '' }]);
     fixture.log.entries.length = 0;
-    await pass(WEEK - 1);
+    await pass(WAIT - 1);
     expect([stateOf(), held(), fixture.log.size]).toEqual(['destroy-scheduled', [true, true], 0]);
     await pass(1);
     expect([stateOf(), held(), await options.store.all()]).toEqual(['destroyed', [false, false], []]);
@@ -232,7 +233,7 @@ describe('scheduled destruction of a key version', () => {
     const freeze = { kind, subject, reason: '', by: '', since: '' };
     await destructions.begin(asked);
     await fixture.freezes.put(freeze);
-    await pass(WEEK);
+    await pass(WAIT);
     expect([stateOf(), held(), problem()]).toEqual([state, left, `${kind} ${subject} is frozen`]);
     const commands = commandsOf(await expectAlarm('key-change-frozen', alarms()));
     expect(commands[0]).toEqual(['unfreeze', kind, subject, '--reason', 'advised']);
@@ -254,7 +255,7 @@ describe('scheduled destruction of a key version', () => {
       const freeze = { kind, subject, reason: '', by: '', since: '' };
       await destructions.begin(asked);
       meanwhile(when, () => fixture.freezes.put(freeze));
-      await pass(WEEK);
+      await pass(WAIT);
       expect([stateOf(), held(), problem()]).toEqual([state, left, `${kind} ${subject} is frozen`]);
       await fixture.freezes.lift(freeze);
       await pass(HOUR);
@@ -264,8 +265,8 @@ describe('scheduled destruction of a key version', () => {
 
   it('postpones a destruction by the time that the broker has not seen pass', async () => {
     await destructions.begin(asked);
-    unseenMs = 52 * WEEK;
-    await pass(53 * WEEK - 1);
+    unseenMs = 52 * WAIT;
+    await pass(53 * WAIT - 1);
     expect(stateOf()).toBe('destroy-scheduled');
     expect(problem()).toMatch(`postponed until ${new Date(now + 1).toISOString()}`);
     await pass(1);
@@ -273,11 +274,11 @@ describe('scheduled destruction of a key version', () => {
   });
 
   it('keeps the whole waiting period of a destruction scheduled while the clock was behind', async () => {
-    uncertaintyMs = 52 * WEEK;
+    uncertaintyMs = 52 * WAIT;
     await destructions.begin(asked);
     expect(destructions.list()).toMatchObject([{ isFutureDated: true }]);
     uncertaintyMs = 0;
-    await pass(53 * WEEK - 1);
+    await pass(53 * WAIT - 1);
     expect(stateOf()).toBe('destroy-scheduled');
     await pass(1);
     expect(stateOf()).toBe('destroyed');
@@ -286,7 +287,7 @@ describe('scheduled destruction of a key version', () => {
   it('leaves the version intact after a cancellation', async () => {
     await destructions.begin(asked);
     await options.lifecycle.change('resume', KEY, 1);
-    await pass(WEEK);
+    await pass(WAIT);
     expect([stateOf(), held(), await options.store.all()]).toEqual(['deactivated', [true, true], []]);
   });
 
@@ -299,7 +300,7 @@ describe('scheduled destruction of a key version', () => {
       await destructions.begin(asked);
       fixture.log.entries.length = 0;
       meanwhile(when, () => options.lifecycle.change('resume', KEY, 1));
-      await pass(WEEK);
+      await pass(WAIT);
       await pass(0);
       expect([stateOf(), held(), await options.store.all()]).toEqual(['deactivated', [true, true], []]);
       expect(fixture.keys.bindings(`${KEY}#1`)).toHaveLength(2);
@@ -308,17 +309,17 @@ describe('scheduled destruction of a key version', () => {
   );
 
   it.each(['counted', 'destroying'])(
-    'restarts the week-long wait if a destruction that is already due is cancelled and rescheduled (timing: %s)',
+    'restarts the wait if a destruction that is already due is cancelled and rescheduled (timing: %s)',
     async (when) => {
       await destructions.begin(asked);
       meanwhile(when, async () => {
         await options.lifecycle.change('resume', KEY, 1);
         await destructions.begin({ ...asked, reason: 'again' });
       });
-      await pass(WEEK);
+      await pass(WAIT);
       await pass(0);
       expect([stateOf(), held()]).toEqual(['destroy-scheduled', [true, true]]);
-      expect(destructions.list()).toMatchObject([{ reason: 'again', dueAt: now + WEEK }]);
+      expect(destructions.list()).toMatchObject([{ reason: 'again', dueAt: now + WAIT }]);
     },
   );
 
@@ -333,17 +334,17 @@ describe('scheduled destruction of a key version', () => {
       await options.lifecycle.change('resume', 'app/other', 1);
       await destructions.begin(other);
     });
-    await pass(WEEK);
+    await pass(WAIT);
     expect(stateOf()).toBe('destroyed');
     expect([stateOf('app/other'), held('app/other')]).toEqual(['destroy-scheduled', [true, true]]);
-    expect(destructions.list()).toMatchObject([{ key: 'app/other', by: ALICE, dueAt: now + WEEK }]);
+    expect(destructions.list()).toMatchObject([{ key: 'app/other', by: ALICE, dueAt: now + WAIT }]);
     // The same applies if the broker crashed before it stored the new schedule.
-    now += WEEK;
+    now += WAIT;
     await catalog.changeStates([catalog.find('app/other', 1)!], 'deactivated');
     await catalog.changeStates([catalog.find('app/other', 1)!], 'destroy-scheduled');
     await restart();
     expect([stateOf('app/other'), held('app/other')]).toEqual(['destroy-scheduled', [true, true]]);
-    expect(destructions.list()).toMatchObject([{ by: 'lastmile', dueAt: now + WEEK }]);
+    expect(destructions.list()).toMatchObject([{ by: 'lastmile', dueAt: now + WAIT }]);
   });
 
   it('refuses to destroy a version that ciphertexts still need, unless the operator confirms exactly how many will be lost', async () => {
@@ -357,7 +358,7 @@ describe('scheduled destruction of a key version', () => {
     await destructions.begin({ ...asked, abandoned: 3 });
     // One more encryption was in flight when the version was disabled.
     encrypted = 4;
-    await pass(WEEK);
+    await pass(WAIT);
     expect([stateOf(), held()]).toEqual(['destroy-scheduled', [true, true]]);
     expect(problem()).toContain('4 ciphertexts would be lost');
     // The check scans the entire audit log, so it is retried rarely.
@@ -388,7 +389,7 @@ describe('destruction on each token', () => {
     const [one, two] = fixture.tokens as [(typeof fixture.tokens)[0], (typeof fixture.tokens)[0]];
     await destructions.begin(asked);
     two.setState('down');
-    await pass(WEEK);
+    await pass(WAIT);
     expect([stateOf(), held(), problem()]).toEqual(['destroying', [false, true], 'token two is down']);
     await expectAlarm('key-change-token-down', alarms());
     // A token that is already done is not checked again.
@@ -406,7 +407,7 @@ describe('destruction on each token', () => {
     await bring('deactivated', 'app/alone');
     await destructions.begin({ ...asked, key: 'app/alone' });
     token.knownSerial = undefined;
-    await pass(WEEK);
+    await pass(WAIT);
     expect(problem()).toMatch(/^no configured token has serial serial-one; .*keys take-off serial-one/);
     await expectAlarm('key-change-token-missing', alarms());
     const { taken } = await catalog.takeOff('serial-one', ['app/alone']);
@@ -419,7 +420,7 @@ describe('destruction on each token', () => {
     const { ckaId } = fixture.catalog.find(KEY, 1)!.objects[0]!;
     await destructions.begin(asked);
     fixture.token.replaceKey(ckaId);
-    await pass(WEEK);
+    await pass(WAIT);
     expect([stateOf(), held()]).toEqual(['destroying', [true, false]]);
     expect(problem()).toContain('a different object has its CKA_ID on token one and was not destroyed');
     await expectAlarm('key-change-blocked', alarms());
@@ -439,7 +440,7 @@ describe('destruction on each token', () => {
       for (const ckaId of hidden) fixture.token.remove(ckaId);
       if (when === 'before') fixture.token.login();
       await fixture.keys.settled();
-      await pass(WEEK);
+      await pass(WAIT);
       expect([stateOf(), problem()]).toEqual([
         'destroying',
         expect.stringContaining('finds none of its keys'),
@@ -451,7 +452,7 @@ describe('destruction on each token', () => {
     await destructions.begin(asked);
     const refusal = { reason: 'KEY_UNUSABLE', performed: 'no', ckr: 'CKR_ACTION_PROHIBITED' } as const;
     fixture.token.fault = ({ kind }) => (kind === 'destroy' ? refusal : undefined);
-    await pass(WEEK);
+    await pass(WAIT);
     expect([stateOf(), held()]).toEqual(['destroying', [true, false]]);
     expect(problem()).toContain('CKR_ACTION_PROHIBITED');
     expect(fixture.log.of('method').find(({ performed }) => performed === 'no')).toMatchObject({
@@ -477,7 +478,7 @@ describe('destruction on each token', () => {
       fixture.token.setState('down');
       throw new Error('the broker has ended');
     };
-    await pass(WEEK);
+    await pass(WAIT);
     expect([isLost, stateOf(), held()]).toEqual([true, 'destroying', [false, false]]);
     fixture.token.login();
     await fixture.keys.settled();
@@ -491,8 +492,8 @@ it('recreates a lost destruction schedule with the full cancellation period', as
   await bring('compromised');
   await destructions.begin({ ...asked, abandoned: 5 });
   new DestructionRows(fixture.store).end(KEY, 1);
-  await pass(WEEK);
-  expect(destructions.list()).toMatchObject([{ by: 'lastmile', abandoned: 0, dueAt: now + WEEK }]);
+  await pass(WAIT);
+  expect(destructions.list()).toMatchObject([{ by: 'lastmile', abandoned: 0, dueAt: now + WAIT }]);
   expect(stateOf()).toBe('destroy-scheduled');
 });
 
@@ -572,7 +573,7 @@ describe('a gap in the count', () => {
     async (until, state) => {
       await destructions.begin({ ...asked, without: ['here before 2027'] });
       gaps = [gap('lost', until)];
-      await pass(WEEK);
+      await pass(WAIT);
       expect(stateOf()).toBe(state);
     },
   );
@@ -601,7 +602,7 @@ describe('a decryption that is refused during the waiting period', () => {
       // The hold outlasts the audit entry.
       fixture.log.entries.length = 0;
       await restart();
-      await pass(WEEK);
+      await pass(WAIT);
       expect([stateOf(), held()]).toEqual(['destroy-scheduled', [true, true]]);
     },
   );
@@ -611,7 +612,7 @@ describe('a decryption that is refused during the waiting period', () => {
     await destructions.close();
     await read();
     await restart();
-    await pass(WEEK);
+    await pass(WAIT);
     expect([stateOf(), problem()]).toEqual(['destroy-scheduled', expect.stringContaining('--despite-reads')]);
   });
 
@@ -628,7 +629,7 @@ describe('a decryption that is refused during the waiting period', () => {
   it.each(['counted', 'destroying'])('holds the destruction at the last moment: %s', async (when) => {
     await destructions.begin(asked);
     meanwhile(when, read);
-    await pass(WEEK);
+    await pass(WAIT);
     expect(stateOf()).toBe('destroy-scheduled');
   });
 
@@ -636,7 +637,7 @@ describe('a decryption that is refused during the waiting period', () => {
     const { stateSince: scheduledAt } = await destructions.begin(asked);
     const refused = { workload: API, at: '', scheduledAt };
     meanwhile('destroying', () => options.store.putDone(KEY, 1, { refused }));
-    await pass(WEEK);
+    await pass(WAIT);
     expect(stateOf()).toBe('destroy-scheduled');
   });
 
@@ -663,14 +664,14 @@ describe('a decryption that is refused during the waiting period', () => {
   it('holds nothing if the caller is not permitted', async () => {
     await destructions.begin(asked);
     expect((await read('decrypt', callerOf('spiffe://example.org/stranger'))).reason).toBe('POLICY_DENIED');
-    await pass(WEEK);
+    await pass(WAIT);
     expect(stateOf()).toBe('destroyed');
   });
 
   it('holds nothing if the operator has overridden it', async () => {
     await destructions.begin({ ...asked, despiteReads: true });
     await read();
-    await pass(WEEK);
+    await pass(WAIT);
     expect(stateOf()).toBe('destroyed');
   });
 
@@ -680,7 +681,7 @@ describe('a decryption that is refused during the waiting period', () => {
     await pass(HOUR);
     await options.lifecycle.change('resume', KEY, 1);
     await destructions.begin(asked);
-    await pass(WEEK);
+    await pass(WAIT);
     expect(stateOf()).toBe('destroyed');
   });
 });
@@ -712,7 +713,7 @@ describe('a MAC check during the waiting period', () => {
       if (isRestarted) await destructions.close();
       await verify(old, version);
       if (isRestarted) await restart();
-      await pass(WEEK);
+      await pass(WAIT);
       expect(stateOf(request.key)).toBe('destroy-scheduled');
       expect(problem()).toContain(`${API} could not verify a MAC`);
     });
@@ -721,7 +722,7 @@ describe('a MAC check during the waiting period', () => {
   it('does not hold the destruction if it matches or names another version', async () => {
     await verify(await compute(), 0);
     await verify(old, 2);
-    await pass(WEEK);
+    await pass(WAIT);
     expect(stateOf(request.key)).toBe('destroyed');
   });
 });

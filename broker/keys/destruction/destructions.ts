@@ -47,10 +47,9 @@ import {
   checkDataLoss,
   type DataLossSources,
   type Dependents,
-  memberGaps,
   outstandingIn,
   requireAcceptedLoss,
-  requireComplete,
+  refuseKnownGaps,
   stillRead,
 } from './data-loss.ts';
 import type { AcceptedLoss } from './destroy-command.ts';
@@ -376,12 +375,8 @@ export class Destructions {
 
   /** Reports these from the start of the waiting period, because overriding them starts another. */
   async #refuseKnownGaps(version: KeyVersion, row: DestructionRow): Promise<void> {
-    const { sharedUses, logEvidence } = this.#options;
     await requireFinalLogs(version, this.#options);
-    if (version.purpose !== 'encrypt') return;
-    const uncounted = await sharedUses.uncounted(version);
-    const gaps = [...memberGaps(uncounted), ...(await logEvidence.ownGaps(version))];
-    requireComplete(version, gaps, row.without ?? [], uncounted);
+    await refuseKnownGaps(this.#options, version, row.without ?? []);
   }
 
   /**

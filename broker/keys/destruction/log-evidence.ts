@@ -67,8 +67,7 @@ export class LogEvidence {
     const all = [...answers.values()];
     const refusals = all.map(({ refused }) => refused);
     return {
-      // Only ciphertexts are counted.
-      gaps: version.purpose === 'encrypt' ? all.flatMap(({ gaps }) => gaps) : [],
+      gaps: all.flatMap(({ gaps }) => gaps),
       refused: refusals.find((refused) => refused?.scheduledAt === stateStamp(version)),
       readHistory: {
         successor,
@@ -141,7 +140,7 @@ function describeGap(origin: string, { cause, interval, message }: Gap): CountGa
   if (cause === 'restored') {
     return {
       id,
-      reason: `broker ${origin} was restored, and encryptions from before the restore may be missing`,
+      reason: `broker ${origin} was restored, and uses from before the restore may be missing`,
     };
   }
   if (cause === 'lost') {

@@ -211,15 +211,15 @@ describe('a gap in the search for reads', () => {
     expect((await a.destructions.dependentsOf(scheduled, signal)).reads.gaps).toEqual([]);
   });
 
-  it.each(['lost', 'restored'])('stops a MAC version for 30 days after a log was %s', async (cause) => {
+  it.each(['lost', 'restored'])('stops a MAC version, which may have made MACs, if a log was %s', async (cause) => {
     await a.create('m', 'HS256');
     await a.lifecycle.change('deactivate', 'm', 1);
     const until = today();
     b.reader.history.start = async () => ({ restoredAt: until });
     b.ownLog.gaps.push({ cause, interval: { until } });
-    await expect(check({ key: 'm' })).rejects.toThrow('m@1 may still be read');
     all.clock.jump(31 * DAY);
-    expect((await check({ key: 'm' })).gaps).toEqual([]);
+    await expect(check({ key: 'm' })).rejects.toThrow('m@1 may still be needed');
+    expect((await check({ key: 'm', despiteGaps: true })).gaps).toHaveLength(1);
   });
 
   it('is an error if a member answers without its reads', async () => {

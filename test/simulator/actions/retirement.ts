@@ -81,7 +81,7 @@ export const MIGRATIONS: Actions = {
     const { world, host } = turn;
     let count = 0;
     for (const version of retired(turn)) {
-      const { code, refusal } = await world.command(host, `keys destroy ${version.name} --reason simulated`);
+      const { code, refusal } = await world.command(host, destroyLine(version));
       if (code === 0) count++;
       else if (refusal?.reason === 'CONFLICT') checkNeeded(turn, version, refusal.message);
     }
@@ -91,14 +91,19 @@ export const MIGRATIONS: Actions = {
   /** Follows the advice of a refusal that names a recent read. */
   'accept-reads': action(1, async (turn) => {
     const { world, host } = turn;
-    for (const { name } of retired(turn)) {
-      const { printed } = await world.command(host, `keys destroy ${name} --reason simulated`);
+    for (const version of retired(turn)) {
+      const { printed } = await world.command(host, destroyLine(version));
       const line = adviceIn(printed).find((advice) => advice.includes('--accept-reads'));
       if (line !== undefined) return (await world.command(host, line)).code === 0;
     }
     return false;
   }),
 };
+
+/** No count includes MACs, so the operator vouches for them. */
+function destroyLine({ key, name }): string {
+  return `keys destroy ${name}${key === KEYS.mac ? ' --despite-gaps' : ''} --reason simulated`;
+}
 
 function checkNeeded({ world: { model } }: Turn, { key, version, name }, message: string): void {
   const { holdings, situation, clocks, verdicts } = model;

@@ -34,7 +34,11 @@ const EFFECTS: [RegExp, (change: Change, ...words: string[]) => void][] = [
   [/^keys compromise (\S+)/, ({ model }, version) => model.holdings.giveUp(version)],
   [
     /^keys destroy (\S+).* --(?:abandon|without|despite-gaps)/,
-    ({ model }, version) => model.holdings.giveUp(version),
+    ({ model }, version) => {
+      // Every MAC version needs the option. Recent reads still protect it, unless the option accepts a gap in them.
+      const mayHideReads = model.mayHaveGaps || model.clocks.mayDoubtReads();
+      if (!version.startsWith(`${KEYS.mac}@`) || mayHideReads) model.holdings.giveUp(version);
+    },
   ],
   [
     /^keys destroy (\S+)(.*)/,

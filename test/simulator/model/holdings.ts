@@ -150,9 +150,10 @@ export class Holdings {
       const limit = use.at <= this.#model.clocks.wrongUntil && 'wrongClock';
       this.#lose(`${name} ${fate}, but one of its JWTs is valid`, use.lostBy ? 'unknownJwts' : limit);
     }
+    const acceptsMacs = key === KEYS.mac && this.destructions.get(name).options.includes('--despite-gaps');
     for (const item of this.of(key, Number(version))) {
       if (key === KEYS.code) this.#model.verdicts.excuse('oldSignatures');
-      else if (key === KEYS.mac || item.isLeftBehind) this.#checkUnread(item, fate);
+      else if (acceptsMacs || item.isLeftBehind) this.#checkUnread(item, fate);
       else this.#lose(`${name} ${fate}, but a workload still needs it`, item.madeBy.unnoticed);
     }
   }

@@ -93,6 +93,7 @@ it('GetOutstanding counts the ciphertexts of a key version and audits the call',
     readGaps: [],
     workloads: [{ workload: API, ciphertexts: 3, lastAt: expect.stringMatching(/^2026-/) }],
     unseen: '',
+    historyIncomplete: false,
     exposedDataKeys: 0,
   });
   expect(fixture.log.of('method')).toMatchObject([
@@ -168,11 +169,12 @@ it('DestroyKeyVersion checks that no ciphertext would be lost, requires approval
   await destructions.close();
 });
 
-it('GetOutstanding warns that holders of an RSA public key may have created ciphertexts that the broker cannot count', async () => {
+it('GetOutstanding is incomplete for an RSA key, because holders of its public key can encrypt', async () => {
   await encrypted('app/sealed', 'RSA-OAEP-256', 1);
   expect(await admin('GetOutstanding', { key: 'app/sealed', version: 1 })).toMatchObject({
     total: 1,
     unseen: 'anyone with the public key of app/sealed can encrypt without the broker',
+    historyIncomplete: true,
   });
 });
 

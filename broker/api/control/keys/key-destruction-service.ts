@@ -4,11 +4,7 @@ import type { LogReader } from '../../../audit/reader/log-reader.ts';
 import { Failure } from '../../../common/errors/failure.ts';
 import type { SharedUses } from '../../../keys/cluster/shared-uses.ts';
 import { exposedDataKeysOf } from '../../../keys/consumers/exposed-data-keys.ts';
-import {
-  type LoggedUses,
-  sharingReason,
-  undercountReason,
-} from '../../../keys/consumers/outstanding-ciphertexts.ts';
+import { type LoggedUses, sharingReason } from '../../../keys/consumers/outstanding-ciphertexts.ts';
 import { reasonsOf } from '../../../keys/destruction/data-loss.ts';
 import { destroyCommand } from '../../../keys/destruction/destroy-command.ts';
 import type { Destructions } from '../../../keys/destruction/destructions.ts';
@@ -53,13 +49,16 @@ export function serveKeyDestruction(
       ...describeReads(counted.reads),
     };
     const { uncounted = [], gaps } = counted;
-    if (gaps.length > 0) {
-      const uncountedMembers = uncounted.map(({ origin }) => origin);
-      return { ...counts, unseen: reasonsOf(gaps), historyIncomplete: true, uncountedMembers };
-    }
-    const command = destroyCommand(`${version.name}@${version.version}`, { abandoned: counted.total });
-    const caveat = sharingReason(counted, command) || undercountReason(version) || unseen;
-    return { ...counts, unseen: caveat };
+    const historyIncomplete = gaps.length > 0;
+    const accepted = { abandoned: counted.total, despiteGaps: historyIncomplete };
+    const command = destroyCommand(`${version.name}@${version.version}`, accepted);
+    const doubts = [reasonsOf(gaps), sharingReason(counted, command) || unseen];
+    return {
+      ...counts,
+      unseen: doubts.filter((doubt) => doubt !== '').join('; '),
+      historyIncomplete,
+      uncountedMembers: uncounted.map(({ origin }) => origin),
+    };
   });
 
   serve('Admin', 'DestroyKeyVersion', async (request, permission, call) => {
@@ -117,7 +116,7 @@ export function serveKeyDestruction(
     return {
       version: await describeVersion(value.scheduled, services),
       log: position(leafIndex),
-      unseen: reasonsOf(value.gaps) || undercountReason(value.scheduled),
+      unseen: reasonsOf(value.gaps),
       readWarning: value.readWarning,
     };
   });

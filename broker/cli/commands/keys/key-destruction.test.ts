@@ -19,7 +19,7 @@ it('`keys outstanding` lists ciphertext counts by workload and suggests re-encry
   shell.answers('GetOutstanding', { total: 12, workloads: [{ ...of, workload: '' }] });
   expect((await shell.run(['keys', 'outstanding', 'app/box@1'])).out).toContain('not included: names of');
   shell.answers('GetOutstanding', { total: 0 });
-  expect((await shell.run(['keys', 'outstanding', 'app/box@1'])).out).toBe('0 in total\n');
+  expect((await shell.run(['keys', 'outstanding', 'app/box@1'])).out).toMatch(/^0 in total, if .* stored\. Lastmile cannot know/);
 });
 
 it('`keys destroy` prints the deadline for cancelling, and accepts --abandon (allow data loss) only for a single key version', async () => {
@@ -38,15 +38,6 @@ it('`keys destroy` prints the deadline for cancelling, and accepts --abandon (al
     /^app\/box@1 will not be destroyed, and remains compromised/,
   );
 });
-
-it.each(['bound', 'created'])(
-  '`keys destroy` warns that other applications may use the key only if it was adopted from the HSM (provenance: %s)',
-  async (provenance) => {
-    shell.answers('DestroyKeyVersion', { version: { provenance } });
-    const { out } = await shell.run(['keys', 'destroy', 'app/box@1', '--reason', 'old']);
-    expect(out.includes('Other applications may still use it')).toBe(provenance === 'bound');
-  },
-);
 
 it('`keys outstanding` shows the last read, and exits 5 if a gap can hide a later one', async () => {
   const lastRead = { at: '2026-12-01T00:00:00.000Z', workload: 'api', stopsDestruction: true };

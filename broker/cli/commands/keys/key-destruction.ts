@@ -17,8 +17,8 @@ import { printable, table, write } from '../../shared/output.ts';
 import { recoveryText } from '../../shared/theft-steps.ts';
 import { distinctVersions, parseKeyVersionArgument } from './key-lifecycle.ts';
 
-const SHARED_OBJECT =
-  '. Warning: this key was on the token before it was imported. Other applications may still use it directly, which the audit log does not show, and they will lose it too';
+const NONE_COUNTED =
+  '0 in total, if every re-encrypted value was stored. Lastmile cannot know that: check your storage before you destroy the version.\n';
 
 export function addKeyDestruction(keys: Command, context: CliContext): void {
   addOutstanding(keys, context);
@@ -28,7 +28,7 @@ export function addKeyDestruction(keys: Command, context: CliContext): void {
 function addOutstanding(keys: Command, context: CliContext): void {
   commandsOf(keys, context)('outstanding', {
     description:
-      'Count the ciphertexts that still depend on a key version. They have not been re-encrypted, and would be lost if the version were destroyed. Counts come from the audit log and are grouped by workload. After a compromise, it also counts the data keys that were only rewrapped, and prints the steps that remain. For an encryption or MAC version, it shows the last read. Exit code 5 if a gap in the audit log can hide ciphertexts, or a read that would stop a destruction. For operators.',
+      'Count the ciphertexts that still depend on a key version. They have not been re-encrypted, and would be lost if the version were destroyed. Counts come from the audit log and are grouped by workload. After a compromise, it also counts the data keys that were only rewrapped, and prints the steps that remain. For an encryption or MAC version, it shows the last read. Exit code 5 if the data cannot be counted, or a gap in the audit log can hide a read that would stop a destruction. For operators.',
     arguments: { '<key@version>': 'key version, such as payments/data@1' },
     examples: ['lastmile keys outstanding payments/data@1'],
     notes:
@@ -56,7 +56,7 @@ export function mergedWorkloads(rows: readonly { readonly workload: string }[]):
 function requireComplete(id: string, found: GetOutstandingResponse__Output): void {
   if (found.historyIncomplete) {
     throw new CliError(EXIT.incomplete, `the count is incomplete: ${found.unseen}`, {
-      advice: `if the entries are permanently gone, re-encrypt all your data, and only then run ${lastmile`keys destroy ${id} --despite-gaps --reason '…'`}`,
+      advice: `move all your data to another version, and only then run ${lastmile`keys destroy ${id} --despite-gaps --reason '…'`}`,
     });
   }
   if (found.readGaps.length === 0) return;
@@ -84,7 +84,7 @@ function lastReadText(id: string, found: GetOutstandingResponse__Output): string
 function outstandingText(key: string, found: GetOutstandingResponse__Output): string {
   const { total, workloads, unseen } = found;
   const more = unseen === '' ? '' : `There may be more: ${printable(unseen)}.\n`;
-  if (total === 0) return unseen === '' ? '0 in total\n' : `The total is unknown: 0 were counted. ${more}`;
+  if (total === 0) return unseen === '' ? NONE_COUNTED : `The total is unknown: 0 were counted. ${more}`;
   const rows = workloads.map((one) => [one.workload || '(others)', one.ciphertexts, one.lastAt]);
   const advice = found.recovery
     ? 'the steps below replace them'
@@ -102,7 +102,7 @@ function exposureText(key: string, { exposedDataKeys, recovery }: GetOutstanding
 function addDestroy(keys: Command, context: CliContext): void {
   commandsOf(keys, context)('destroy', {
     description:
-      'Schedule a deactivated or compromised key version for destruction. The version is disabled immediately, and destroyed on all its tokens after a week, or after the delay that the policy sets. Fails if ciphertexts still depend on it, if it was read in the last 30 days and after its replacement and last rewrap, or if a gap in the audit history may hide either. For operators.',
+      'Schedule a deactivated or compromised key version for destruction. The version is disabled immediately, and destroyed on all its tokens after 30 days, or after the delay that the policy sets. Fails if ciphertexts still depend on it, if it was read in the last 30 days and after its replacement and last rewrap, or if its data cannot be counted. For operators.',
     arguments: { '<key@version...>': 'key versions, such as payments/jwt@1' },
     options: {
       ...REASON,
@@ -116,7 +116,7 @@ function addDestroy(keys: Command, context: CliContext): void {
         default: [],
       },
       '--despite-gaps':
-        'accept the loss of data whose ciphertexts or reads a gap in the audit history may hide',
+        'accept the loss of data that cannot be counted: MACs, uses outside the broker, and whatever a gap in the audit log hides',
       '--accept-reads': 'accept the loss of the data that was read with the version so far',
       '--despite-reads':
         'destroy the version even if callers try to decrypt or verify a MAC with it during the waiting period',
@@ -156,10 +156,7 @@ function addDestroy(keys: Command, context: CliContext): void {
   });
 }
 
-function scheduledText({ version, unseen }: DestroyKeyVersionResponse__Output, id: string): string {
+function scheduledText({ version }: DestroyKeyVersionResponse__Output, id: string): string {
   const postponed = version?.destroyPostponed ? ` (${printable(version.destroyPostponed)})` : '';
-  const doubt =
-    unseen === '' ? '' : `. The count of lost ciphertexts may be incomplete: ${printable(unseen)}`;
-  const shared = version?.provenance === 'bound' ? SHARED_OBJECT : '';
-  return `${printable(id)} is disabled, and will be destroyed on its tokens after ${version?.destroyAt}${postponed}; to cancel before then, run ${lastmile`keys resume ${id} --reason '…'`}${doubt}${shared}`;
+  return `${printable(id)} is disabled, and will be destroyed on its tokens after ${version?.destroyAt}${postponed}; to cancel before then, run ${lastmile`keys resume ${id} --reason '…'`}`;
 }

@@ -193,7 +193,7 @@ const CASES = [
       'retire.after': TIME,
       'retire.destroy': [...FLAG, { 'keys.retire.after': '1d' }],
       residency: ['eu', undefined],
-      destroyAfter: ['30d', '1d'],
+      destroyAfter: ['90d', '1d'],
       anyDigest: FLAG,
       maxDecryptions: [10, 1000, GUESSES],
       decryptionEpoch: [1, 2, GUESSES],

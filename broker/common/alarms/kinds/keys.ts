@@ -193,7 +193,7 @@ export const KEY_ALARMS = {
   'destruction-has-gaps': {
     severity: 'warning',
     about: 'key versions',
-    cause: 'A gap in the audit logs may hide ciphertexts or reads of a version that is to be destroyed.',
+    cause: 'The data or the reads of a version that is to be destroyed cannot be counted.',
     ends: 'Cancel the destruction, and repeat it with `--despite-gaps` if you accept the loss.',
   },
   'destruction-loses-data': {

@@ -123,7 +123,7 @@ it('`keys outstanding` exits 5 for any count from a partial history, but not for
     out: expect.stringContaining('3 in total'),
     err: expect.stringContaining('--despite-gaps'),
   });
-  cli.answers('GetOutstanding', { total: 3, unseen: 'imported' });
+  cli.answers('GetOutstanding', { total: 3, unseen: 'shared data keys' });
   expect(await run('keys outstanding k@1')).toMatchObject({ code: 0 });
 });
 
