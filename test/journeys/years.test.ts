@@ -224,7 +224,7 @@ describe('the second year', () => {
 
   it('keeps its schedule after the fast clock', passQuarter);
 
-  it('a start a year ahead destroys no key in its cancellation week, and forgets no certificate', async () => {
+  it('a start a year ahead destroys no key in its waiting period, and forgets no certificate', async () => {
     await orders.encrypt(east, 'orders/archive');
     await east.run('keys prepare orders/archive --reason planned');
     await east.run('keys activate orders/archive@2 --reason planned');

@@ -32,6 +32,9 @@ const MAX_REVOCATION_BYTES = BOUNDS.detail - 2048;
 const MAX_CRL_WAIT_MS = 30_000;
 const REASON_NAMES = new Map([...REASON_CODES].map(([name, code]) => [code, name]));
 
+type Crls = ReturnType<Certificates['crls']>;
+type Named = Pick<CertificateRow, 'authorityKeyId' | 'name'>;
+
 export interface CertificateServices extends Pick<OperatorMethodsServices, 'keyUse' | 'writes'> {
   readonly policy: () => PolicySet;
   readonly catalog: KeyCatalog;
@@ -40,6 +43,8 @@ export interface CertificateServices extends Pick<OperatorMethodsServices, 'keyU
     'store' | 'unstored' | 'status' | 'keys' | 'refreshWithin' | 'crls' | 'settled'
   >;
   readonly clock: Pick<ScheduleClock, 'now' | 'outvotedByMs'>;
+  /** The SPIFFE ID below which `people_ca` names logins. */
+  readonly peoplePrefix: () => string | undefined;
 }
 
 export function serveCertificates(
@@ -93,19 +98,25 @@ export function serveCertificates(
     if (reasonCode === undefined)
       throw invalid(`reason_code must be one of ${[...REASON_CODES.keys()].join(', ')}`);
     await certificates.settled();
-    const { rows, adopted, ...page } = await toRevoke(services, request);
+    const { rows, adopted, selection, ...page } = await toRevoke(services, request);
     const found = [...rows, ...adopted.map((one) => ({ ...one, revokedAt: 0, reasonCode: 0 }))];
     const fresh = found.filter(({ revokedAt }) => revokedAt === 0);
     const why = truncateForAudit(request.reason);
     if (request.dryRun || fresh.length === 0)
       await auditRead(permission, { why, dryRun: request.dryRun, found: found.length });
-    if (request.dryRun)
+    const withCrls = async (crls: Crls) => {
+      if (page.continueBefore !== 0) return { crls };
+      const requested = selection === undefined ? [found] : pagesOf(services, selection);
+      return { crls, withoutCrl: await countWithoutCrl(requested, crls, services.peoplePrefix()) };
+    };
+    if (request.dryRun) {
       return {
         ...page,
         certificates: found.map(describe),
         revoked: fresh.length,
-        crls: certificates.crls(),
+        ...(await withCrls(certificates.crls())),
       };
+    }
 
     // Some verifiers ignore a revocation until its date.
     const at = expiryTime(clock);
@@ -136,22 +147,50 @@ export function serveCertificates(
             throw error;
           });
     const isPublished = page.continueBefore === 0 && (await publish());
+    const crls = certificates.crls().map((crl) => (isPublished ? crl : asPending(crl)));
     return {
       ...page,
       certificates: found.map((one) =>
         describe(one.revokedAt > 0 ? one : { ...one, revokedAt: at, reasonCode }),
       ),
       revoked: done?.value ?? 0,
-      crls: certificates
-        .crls()
-        .map((crl) =>
-          isPublished || crl.problem !== ''
-            ? crl
-            : { ...crl, problem: `the next CRL of ${crl.key}#${crl.version} may not be served yet` },
-        ),
+      ...(await withCrls(crls)),
       log: done && position(done.leafIndex),
     };
   });
+}
+
+function asPending(crl: Crls[number]): Crls[number] {
+  if (crl.problem !== '') return crl;
+  return { ...crl, problem: `the next CRL of ${crl.key}#${crl.version} may not be served yet` };
+}
+
+/** A CRL with a problem counts as present, because the response reports that problem. */
+async function countWithoutCrl(
+  pages: Iterable<readonly Named[]> | AsyncIterable<readonly Named[]>,
+  crls: Crls,
+  peoplePrefix: string | undefined,
+): Promise<number> {
+  const present = crls.filter(({ number, problem }) => number > 0 || problem !== '');
+  const issuers = new Set(present.map(({ authorityKeyId }) => authorityKeyId));
+  const isLogin = (name: string): boolean => peoplePrefix !== undefined && name.startsWith(`URI:${peoplePrefix}/`);
+  let count = 0;
+  for await (const page of pages) {
+    count += page.filter(({ authorityKeyId, name }) => !issuers.has(authorityKeyId) && !isLogin(name)).length;
+  }
+  return count;
+}
+
+async function* pagesOf(
+  services: CertificateServices,
+  filter: CertificateFilter,
+): AsyncGenerator<readonly CertificateRow[]> {
+  let before = 0;
+  do {
+    const page = await pageOf(services, filter, before, MAX_LIMIT);
+    yield page.rows;
+    before = page.continueBefore;
+  } while (before !== 0);
 }
 
 /** @returns the number of newly revoked certificates */
@@ -198,7 +237,7 @@ async function toRevoke(services: CertificateServices, request: RevokeCertificat
     );
   if (isSelected) {
     const page = await pageOf(services, { ...filter, isRevoked: false }, request.before, MAX_REVOKED.serials);
-    return { ...page, adopted: [], unknown: [] };
+    return { ...page, selection: filter, adopted: [], unknown: [] };
   }
   for (const what of ['serials', 'certificates'] as const)
     if (request[what].length > MAX_REVOKED[what])
@@ -207,6 +246,7 @@ async function toRevoke(services: CertificateServices, request: RevokeCertificat
   const issuers = await certificates.keys.of(policy().certificateProfiles);
   return {
     ...(await findCertificates(certificates.store, issuers, request, filter.liveAt)),
+    selection: undefined,
     continueBefore: 0,
   };
 }

@@ -19,8 +19,23 @@ it('`certificates revoke` counts the rows that its text cuts, and its JSON cuts 
   const revoke = ['certificates', 'revoke', '--issuer', 'a/ca', '--reason', 'leaked', '--yes'];
   expect((await shell.run(revoke)).out).toContain('not included: more certificates (3); --json lists all');
   const outcome = JSON.parse((await shell.run([...revoke, '--json'])).out);
-  expect(Object.keys(outcome)).toEqual(['certificates', 'revoked', 'unknown', 'crls']);
+  expect(Object.keys(outcome)).toEqual(['certificates', 'revoked', 'unknown', 'crls', 'withoutCrl']);
   expect(outcome.certificates).toHaveLength(53);
+});
+
+const CRL = { key: 'a/ca', version: 1, number: 2, isServed: true };
+
+it.each([
+  ['a served CRL', { crls: [CRL] }, 0, /^1 revoked\n/],
+  ['no CRL', { withoutCrl: 1 }, 5, /^1 revoked, but verifiers keep accepting 1/],
+  ['an unserved CRL', { crls: [{ ...CRL, isServed: false }] }, 5, /^1 revoked, but verifiers cannot learn/],
+  ['an unsigned CRL', { crls: [{ ...CRL, problem: 'frozen' }] }, 5, /^1 revoked, but verifiers cannot learn/],
+])('`certificates revoke` says first whether verifiers learn of it, with %s', async (_, answer, code, first) => {
+  shell.answers('RevokeCertificates', { certificates: [{ serial: '01' }], revoked: 1, ...answer });
+  const revoke = ['certificates', 'revoke', '--serial', '01', '--reason', 'leaked'];
+  expect(await shell.run(revoke)).toMatchObject({ code, out: expect.stringMatching(first) });
+  expect((await shell.run([...revoke, '--json'])).code).toBe(code);
+  expect((await shell.run([...revoke, '--dry-run'])).code).toBe(0);
 });
 
 it('an empty `certificates list --json` has its list', async () => {

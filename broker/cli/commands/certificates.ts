@@ -22,7 +22,7 @@ import type { FlagsOf } from '../shared/options.ts';
 import { printable, table, write } from '../shared/output.ts';
 import { parseKeyVersionArgument } from './keys/key-lifecycle.ts';
 
-type Outcome = Pick<RevokeCertificatesResponse__Output, 'certificates' | 'revoked' | 'unknown' | 'crls'>;
+type Outcome = Pick<RevokeCertificatesResponse__Output, 'certificates' | 'revoked' | 'unknown' | 'crls' | 'withoutCrl'>;
 
 const MAX_FILE_BYTES = 256 * 1024;
 const MAX_SHOWN = 50;
@@ -88,7 +88,7 @@ function addList(certificates: Command, context: CliContext): void {
 function addRevoke(certificates: Command, context: CliContext): void {
   commandsOf(certificates, context)('revoke', {
     description:
-      'Revoke certificates permanently. Specify them by file or serial number, or select them with the filter options. Waits until the updated CRLs are published.',
+      'Revoke certificates permanently. Specify them by file or serial number, or select them with the filter options. Waits until the updated CRLs are published. Exit code 5 if a revocation is on no served CRL, so that verifiers cannot learn of it.',
     arguments: { '[file...]': 'certificate files, PEM or DER; CA certificates in a chain are skipped' },
     options: {
       ...SELECTION,
@@ -141,7 +141,7 @@ async function revokeAll(
   client: ControlClient,
   requests: readonly RevokeCertificatesRequest[],
 ): Promise<Outcome> {
-  const all: Outcome = { certificates: [], revoked: 0, unknown: [], crls: [] };
+  const all: Outcome = { certificates: [], revoked: 0, unknown: [], crls: [], withoutCrl: 0 };
   for (const request of requests) {
     let before = 0;
     do {
@@ -149,6 +149,7 @@ async function revokeAll(
       all.certificates.push(...page.certificates);
       all.unknown.push(...page.unknown);
       all.revoked += page.revoked;
+      all.withoutCrl += page.withoutCrl;
       all.crls = page.crls;
       before = page.continueBefore;
     } while (before !== 0);
@@ -163,46 +164,55 @@ function affectedCrls({ certificates, unknown, crls }: Outcome): Outcome['crls']
   return crls.filter(({ authorityKeyId }) => isRepeated || keyIds.has(authorityKeyId));
 }
 
-function outcomeText(context: CliContext, { certificates, revoked, crls }: Outcome, isDone: boolean): string {
+function outcomeText(context: CliContext, outcome: Outcome, isDone: boolean): string {
+  const { certificates, crls } = outcome;
   const shown = certificates.slice(0, MAX_SHOWN);
   context.omit?.({
     what: 'more certificates',
     count: certificates.length - shown.length,
     advice: '--json lists all',
   });
-  const unlisted = certificates.filter(
-    (one) => !crls.some((crl) => crl.authorityKeyId === one.authorityKeyId),
-  );
-  const earlier = certificates.length - revoked;
-  const lines = [
-    `${revoked} ${isDone ? 'revoked' : 'would be revoked'}${earlier === 0 ? '' : `, ${earlier} already revoked`}`,
-    ...(unlisted.length === 0
-      ? []
-      : [
-          `${unlisted.length} not on any CRL: publishing one requires \`crl\` in the certificate profile, and \`listen.publication\``,
-        ]),
-    ...(isDone ? crls : []).map(
-      ({ key, version, number, url, isServed, problem }) =>
-        problem ||
-        (isServed
-          ? `CRL ${number} of ${key}#${version} is served at ${url}`
-          : `no CRL of ${key}#${version} is served`),
-    ),
-  ];
-  return `${tableOf(shown)}${lines.map((line) => `${printable(line)}\n`).join('')}`;
+  const crlLines = (isDone ? crls : []).map((crl) => `${printable(crlText(crl))}\n`);
+  return `${conclusionOf(outcome, isDone)}\n${tableOf(shown)}${crlLines.join('')}`;
 }
 
-/** @throws CliError if a certificate is unknown or expired, or an affected CRL is not published yet */
-function requirePublished({ unknown, crls }: Outcome, isDone: boolean): void {
+function conclusionOf({ certificates, revoked, crls, withoutCrl }: Outcome, isDone: boolean): string {
+  const earlier = certificates.length - revoked;
+  const counts = `${revoked} ${isDone ? 'revoked' : 'would be revoked'}${earlier === 0 ? '' : `, ${earlier} already revoked`}`;
+  if (withoutCrl > 0) return `${counts}, but verifiers keep accepting ${withoutCrl}, which no CRL lists`;
+  if (isDone && crls.some(isBehind)) return `${counts}, but verifiers cannot learn of that yet`;
+  return counts;
+}
+
+function crlText({ key, version, number, url, isServed, problem }: Outcome['crls'][number]): string {
+  if (problem !== '') return problem;
+  if (isServed) return `CRL ${number} of ${key}#${version} is served at ${url}`;
+  return `no CRL of ${key}#${version} is served`;
+}
+
+function isBehind({ problem, number, isServed }: Outcome['crls'][number]): boolean {
+  return problem !== '' || (number > 0 && !isServed);
+}
+
+/** @throws CliError if a certificate is unknown or expired, or verifiers cannot learn of a revocation */
+function requirePublished({ unknown, crls, withoutCrl }: Outcome, isDone: boolean): void {
   if (unknown.length > 0)
     throw new CliError(EXIT.failed, `unknown or expired: ${unknown.join(', ')}`, {
       advice:
         'to revoke a certificate that the broker has no record of, pass its file; its issuer must still be in a certificate profile',
     });
-  if (isDone && crls.some(({ problem, number, isServed }) => problem !== '' || (number > 0 && !isServed)))
-    throw new CliError(EXIT.failed, 'the revocation is recorded, but not every CRL lists it yet', {
-      advice: `${lastmile`status`} shows each CRL and any signing errors`,
+  if (!isDone) return;
+  if (withoutCrl > 0) {
+    throw new CliError(EXIT.incomplete, 'the revocation is recorded, but reaches no verifier except this broker', {
+      advice:
+        "have each verifier block the certificates, or stop trusting their issuer; or, if the issuer's key can still sign, set `crl` in its certificate profile and `listen.publication`, and give verifiers the CRL: see docs/guides/issue-certificates.md#publish-crls",
     });
+  }
+  if (crls.some(isBehind)) {
+    throw new CliError(EXIT.incomplete, 'the revocation is recorded, but not every CRL lists it yet', {
+      advice: `${lastmile`status`} shows each CRL and any signing errors; the CRL follows once they are fixed`,
+    });
+  }
 }
 
 function tableOf(certificates: readonly IssuedCertificate__Output[]): string {

@@ -103,6 +103,7 @@ export function createRouter(
         consumers: parts.consumers,
         keys: parts.keys,
         certificates: parts.certificates,
+        peoplePrefix: () => parts.configuration.current.peopleCa?.prefix,
         freezes: parts.freezes,
         writes: parts.state.writes,
         encryptionsReserved: (name, version) => encryptions.reserved(name, version),

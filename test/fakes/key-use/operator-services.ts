@@ -80,6 +80,7 @@ export function operatorServicesOf(
     ],
     evidence: { read: () => Promise.reject(new Error('not asked here')) },
     publishedAt: () => '',
+    peoplePrefix: () => undefined,
     typedKeys: fixture.typedKeys,
     destructions: {
       ...NO_DESTRUCTIONS,

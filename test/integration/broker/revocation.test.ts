@@ -151,6 +151,7 @@ test('the printed command ends the alarm about a compromised issuer', async () =
   run('lastmile keys compromise payments/ca@1 --reason stolen');
   await vi.waitFor(async () => expectAlarm('crl-issuer-compromised', await alarms()), 30_000);
   await expectRemedy('crl-issuer-compromised', alarms, (found) => {
-    for (const command of commandsOf(found)) run(`lastmile ${command.join(' ')}`);
+    // The issuer's CRL is withdrawn, so only its parent can tell verifiers.
+    for (const command of commandsOf(found)) run(`lastmile ${command.join(' ')}`, 5);
   });
 });

@@ -100,7 +100,8 @@ export const ACCESS: Actions = {
     );
     if (issued === undefined) return false;
     const serial = new X509Certificate(issued.response.certificate).serialNumber.toLowerCase();
-    return await world.change(host, `certificates revoke --serial ${serial} --yes`);
+    const { answer } = await world.command(host, `certificates revoke --serial ${serial} --yes --reason simulated`);
+    return answer?.withoutCrl === 1;
   }),
 
   'expect-findings': action(0.5, ({ world, host }) => {

@@ -84,7 +84,8 @@ export class Network {
     );
     const { error: refusal, cluster } = parsed(err) ?? {};
     const isUnsent = Boolean(cluster?.unsent);
-    return { line: args.join(' '), code, printed, answer: parsed(out), refusal, isUnsent };
+    const isUnconfirmed = cluster?.unconfirmed.length > 0;
+    return { line: args.join(' '), code, printed, answer: parsed(out), refusal, isUnsent, isUnconfirmed };
   }
 
   #controlClient({ target, svid, deadlineMs }: ConnectOptions): ControlClient {

@@ -66,7 +66,9 @@ export function recordCommand(model: Model, host: string, person: string, result
   checkApproval(model, host, result);
   const isRefused = code !== 5 && refusal?.performed === 'no' && refusal.metadata?.applied === undefined;
   if (code === 2 || isRefused) return;
-  const isConfirmed = code === 0 && !isUnsent && !line.includes('--stage');
+  // The simulated issuer has no CRL, which does not keep the broker from storing a revocation.
+  const isDone = code === 0 || (code === 5 && answer?.withoutCrl > 0 && !result.isUnconfirmed);
+  const isConfirmed = isDone && !isUnsent && !line.includes('--stage');
   const isStored = (code === 5 || isUnsent) && STORED_LOCALLY.test(line);
   const change = {
     ...changeBy(model, person, isConfirmed, isStored ? host : undefined),

@@ -26,6 +26,8 @@ export interface CommandResult {
   readonly refusal: Refusal | undefined;
   /** True if the command says that its change has not reached the cluster's database. */
   readonly isUnsent: boolean;
+  /** True if the command names a member that has not confirmed its change. */
+  readonly isUnconfirmed: boolean;
 }
 
 /** The ways in which a deployment can lose the audit entry of a use. */

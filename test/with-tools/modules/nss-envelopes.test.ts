@@ -55,8 +55,12 @@ async function rotate(): Promise<void> {
   await run(`keys activate files/box@${++version} --reason test`);
 }
 
-const outstanding = async (of: number) =>
-  Number(JSON.parse(await run(`keys outstanding files/box@${of} --json`)).total);
+/** The count of an RSA version is never complete. */
+async function outstanding(of: number): Promise<number> {
+  const { code, out } = await attempt(`keys outstanding files/box@${of} --json`);
+  expect(code).toBe(5);
+  return Number(JSON.parse(out).total);
+}
 
 beforeAll(async () => {
   instance = await startInstance({

@@ -12,6 +12,7 @@ export interface RevokeCertificatesResponse {
   'continueBefore'?: (number | string | Long);
   'crls'?: (_lastmile_v1_PublishedCrl)[];
   'log'?: (_lastmile_v1_LogPosition | null);
+  'withoutCrl'?: (number | string | Long);
 }
 
 export interface RevokeCertificatesResponse__Output {
@@ -21,4 +22,5 @@ export interface RevokeCertificatesResponse__Output {
   'continueBefore': (number);
   'crls': (_lastmile_v1_PublishedCrl__Output)[];
   'log': (_lastmile_v1_LogPosition__Output | null);
+  'withoutCrl': (number);
 }
