@@ -90,7 +90,7 @@ it('the leader runs a destruction scheduled at any broker, even after a restart'
   await b.destructions.begin(asked);
   await once(a, () => a.destructions.list()[0]?.by === 'alice');
   await all.stop(a);
-  all.clock.jump(31 * 86_400_000);
+  all.clock.jump(8 * 86_400_000);
   a = await all.start('a', { store: a.store });
   await once(b, () => b.states('k')[0] === 'destroyed' && b.destructions.list().length === 0);
   expect([all.token.objects, b.keys.bindings('k#1')]).toEqual([[], []]);
@@ -100,7 +100,7 @@ it('a due destruction waits for an absent member without an audit entry, and the
   await b.destructions.begin(asked);
   await portOf(AbsenceRows, b.store).begin(['gone'], ABSENCE);
   await all.stop(a);
-  all.clock.jump(31 * 86_400_000);
+  all.clock.jump(8 * 86_400_000);
   a = await all.start('a', { store: a.store });
   await once(a, () => /absent since a database failover/.test(a.destructions.list()[0]!.problem));
   await expectAlarm('key-change-awaits-cluster', destructionAlarms(a.destructions, Date.now()));
@@ -115,7 +115,7 @@ it('a non-leader broker shows why the leader cannot carry out a scheduled key de
   await b.destructions.begin(asked);
   made(b, 'late');
   await all.stop(a);
-  all.clock.jump(31 * 86_400_000);
+  all.clock.jump(8 * 86_400_000);
   a = await all.start('a', { store: a.store });
   await once(
     b,
@@ -137,7 +137,7 @@ it("refuses to destroy a key version if another broker's log has lost entries", 
 /** Restarts the leader after the waiting period, and waits until it reports the problem. */
 async function expectHeld(problem: RegExp): Promise<void> {
   await all.stop(a);
-  all.clock.jump(31 * 86_400_000);
+  all.clock.jump(8 * 86_400_000);
   a = await all.start('a', { store: a.store });
   await once(a, () => problem.test(a.destructions.list()[0]?.problem));
   expect(all.token.objects).toHaveLength(1);
@@ -172,14 +172,13 @@ describe('data that no audit log counts', () => {
   const macs = { operation: 'mac', generation: 0, token: '', uses: 1, unexpiring: 1, expiresAt: 0, pinnedAt: '' };
   const other = { ...asked, key: 'other' };
 
+  /** Adds a version with that origin. Only a created one has an object. */
   async function deactivated(algorithm: string, provenance = 'created'): Promise<void> {
-    await a.create(other.key, algorithm);
+    const isCreated = provenance === 'created';
+    const made = await a.create(isCreated ? other.key : 'model', algorithm);
+    if (!isCreated) await a.catalog.add({ ...made, name: other.key, id: 'other#1', provenance, objects: [] });
     await a.lifecycle.change('deactivate', other.key, 1);
     await b.cluster.catchUp();
-    for (const { store, catalog } of [a, b]) {
-      store.sql('UPDATE key_version SET provenance = ? WHERE name = ?').run(provenance, other.key);
-      await catalog.reload();
-    }
   }
 
   it.each([
@@ -213,7 +212,7 @@ describe('data that no audit log counts', () => {
     const { gaps } = await a.destructions.check({ ...other, despiteGaps: true }, signal);
     await a.destructions.begin({ ...other, without: gaps.map(({ id }) => id) });
     await all.stop(a);
-    all.clock.jump(31 * 86_400_000);
+    all.clock.jump(8 * 86_400_000);
     a = await all.start('a', { store: a.store });
     await once(b, () => b.states(other.key)[0] === 'destroyed');
   });
@@ -234,7 +233,7 @@ describe('data that no audit log counts', () => {
     await b.destructions.begin(other);
     b.ownLog.uses.push({ ...macs, key: other.key, version: 1 });
     await all.stop(a);
-    all.clock.jump(31 * 86_400_000);
+    all.clock.jump(8 * 86_400_000);
     a = await all.start('a', { store: a.store });
     await once(a, () => a.destructions.list()[0]?.problem.includes('has made MACs'));
     expect(a.states(other.key)).toEqual(['destroy-scheduled']);

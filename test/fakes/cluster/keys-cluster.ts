@@ -160,7 +160,7 @@ async function openKeys(member: MemoryMember, all: Pick<KeysCluster, 'token' | '
     ...parts,
     store: portOf(DestructionRows, store),
     acceptedReads: portOf(AcceptedReadRows, store),
-    terms: () => undefined,
+    terms: () => ({ destroyAfterMs: 7 * 86_400_000 }),
   });
   opened.defer(() => destructions.close());
   await keys.settled();

@@ -41,10 +41,10 @@ const STATE_COMMANDS: Readonly<Record<string, StateCommand>> = {
   suspend: {
     method: 'SuspendKeyVersion',
     description:
-      'Temporarily disable an active or deactivated key version, and remove it from every key set. A CA version still signs its CRL while another version is active; freeze the key to stop that.',
+      'Temporarily disable an active or deactivated key version, and remove it from every key set. A verifier with its own copy of the public key still accepts it. A CA version still signs its CRL while another version is active; freeze the key to stop that.',
     example: `payments/jwt@2 --reason 'ticket 4711'`,
     outcome: (id) =>
-      `${id} is suspended, and no key set lists it; to undo that, run ${lastmile`keys resume ${id} --reason '…'`}`,
+      `${id} is suspended; to enable it again, run ${lastmile`keys resume ${id} --reason '…'`}`,
   },
   resume: {
     method: 'ResumeKeyVersion',
