@@ -73,6 +73,7 @@ export interface OperatorServices
   readonly retirement: RetirementServices['retirement'];
   readonly sharedUses: DestructionServices['sharedUses'];
   readonly certificates: CertificateServices['certificates'];
+  readonly peoplePrefix: CertificateServices['peoplePrefix'];
   /** Returns a GetStatusResponse without `clock`, `tokens` and `freezes`, which are added here. */
   /** Waits at most `waitMs` for the checks that read a disk. */
   readonly status: (waitMs: number) => Promise<ResponseOf<'Admin', 'GetStatus'>>;

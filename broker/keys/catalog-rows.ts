@@ -2,11 +2,10 @@
 
 import type { Algorithm, KeyPurpose, KeySpec } from '../../hsm-adapters/algorithms.ts';
 import type { CallOf } from '../state/cluster/call.ts';
-import { decodeState, encodeState } from '../state/encodings/state-mark.ts';
 import {
   type KeyRows,
   type KeyVersionRow,
-  stateAfterRestriction,
+  restrictedState,
   type TokenObjectRow,
 } from '../state/tables/key-rows.ts';
 import type { KeyVersion, TokenObject, Verification } from './key-catalog.ts';
@@ -38,11 +37,8 @@ export function withRestrictions(version: KeyVersion, pending: readonly KeyRestr
   let now = version;
   for (const [name, number, wanted, at] of pending) {
     if (name !== version.name || number !== version.version) continue;
-    const stored = stateAfterRestriction(now, wanted);
-    if (stored !== encodeState(now)) {
-      const { state, stateMark } = decodeState(stored, at);
-      now = { ...now, state: state as KeyState, stateSince: at, stateMark };
-    }
+    const restricted = restrictedState(now, wanted, at);
+    if (restricted !== undefined) now = { ...now, ...restricted, state: restricted.state as KeyState };
     if (wanted.startsWith('compromised') && now.compromisedAt === '') now = { ...now, compromisedAt: at };
   }
   return now;

@@ -9,7 +9,6 @@ import { Failure } from '../common/errors/failure.ts';
 import { jwkOfPublicKey } from '../proto/jwk.ts';
 import { requireCapability } from '../state/capabilities/members.ts';
 import type { Cluster } from '../state/cluster/cluster.ts';
-import { encodeState, SUSPENDED_DEACTIVATED } from '../state/encodings/state-mark.ts';
 import { RestrictionWrites } from '../state/restriction-writes.ts';
 import {
   isRetired,
@@ -19,7 +18,9 @@ import {
   type KeyVersionRow,
   type RotationStep,
   type StateTime,
+  SUSPENDED_DEACTIVATED,
   stateStamp,
+  storedState,
 } from '../state/tables/key-rows.ts';
 import { sha256Text } from './algorithms.ts';
 import { fromRow, type KeyRestriction, keysNamedIn, withRestrictions } from './catalog-rows.ts';
@@ -316,13 +317,13 @@ export class KeyCatalog {
     const changes = [
       ...versions.map((one) => ({
         version: one.version,
-        from: encodeState(one),
+        from: storedState(one),
         // A replica that applied the retirement without `rewritesTime` lacks the mark, and must reach the same result.
         ...(!isRetired(one) && { since: stateStamp(one) }),
         to,
         ...(rewritesTime && { rewritesTime }),
       })),
-      ...unchanged.map((one) => ({ version: one.version, from: encodeState(one), to: encodeState(one) })),
+      ...unchanged.map((one) => ({ version: one.version, from: storedState(one), to: storedState(one) })),
     ];
     const now = versions.map((version) => ({
       ...version,
@@ -364,8 +365,9 @@ export class KeyCatalog {
   async restrict(current: KeyVersion, to: KeyState): Promise<KeyVersion> {
     const { name, version, id } = current;
     const stored = to === 'suspended' && staysDeactivated(current) ? SUSPENDED_DEACTIVATED : to;
-    if (stored === SUSPENDED_DEACTIVATED)
+    if (stored === SUSPENDED_DEACTIVATED) {
       requireCapability(this.#cluster, 'suspension of deactivated versions');
+    }
     const restriction = [name, version, stored, this.#timeOfRestriction(current, to)] as const;
     const applied = withRestrictions(this.find(name, version) ?? current, [restriction]);
     await this.#writes.restrict({

@@ -26,13 +26,15 @@ it('counts the revocations that no CRL lists, also when the request is repeated,
   const ca = await new IssuingFixture().start(parent);
   onTestFinished(() => ca.close());
   const leaf = await ca.issue();
-  const [{ change: _change, revokedAt: _at, reasonCode: _code, ...like }] = await ca.certificates.store.changedAfter(0, 1);
+  const [{ change: _change, revokedAt: _at, reasonCode: _code, ...like }] =
+    await ca.certificates.store.changedAfter(0, 1);
   await ca.certificates.store.add([
     { ...like, authorityKeyId: 'aa', serial: '41' },
     { ...like, authorityKeyId: 'aa', serial: '42', name: 'URI:spiffe://example.org/sso/operator/u1' },
   ]);
   const services = { ...operatorServicesOf(ca), peoplePrefix: () => 'spiffe://example.org/sso' };
-  const revoke = (request: object) => callAdmin(services, 'RevokeCertificates', { reason: 'stolen', ...request });
+  const revoke = (request: object) =>
+    callAdmin(services, 'RevokeCertificates', { reason: 'stolen', ...request });
   const selection = { key: 'ca' };
   expect(await revoke({ selection, dryRun: true })).toMatchObject({ revoked: 3, withoutCrl: 1 });
   expect(await revoke({ selection })).toMatchObject({ revoked: 3, withoutCrl: 1 });

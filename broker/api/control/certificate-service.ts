@@ -173,7 +173,8 @@ async function countWithoutCrl(
 ): Promise<number> {
   const present = crls.filter(({ number, problem }) => number > 0 || problem !== '');
   const issuers = new Set(present.map(({ authorityKeyId }) => authorityKeyId));
-  const isLogin = (name: string): boolean => peoplePrefix !== undefined && name.startsWith(`URI:${peoplePrefix}/`);
+  const isLogin = (name: string): boolean =>
+    peoplePrefix !== undefined && name.startsWith(`URI:${peoplePrefix}/`);
   let count = 0;
   for await (const page of pages) {
     count += page.filter(({ authorityKeyId, name }) => !issuers.has(authorityKeyId) && !isLogin(name)).length;

@@ -362,7 +362,7 @@ describe('the key set', () => {
 
   it.each([
     ['active', 2],
-    ['suspended', 2],
+    ['suspended', 1],
     ['deactivated', 2],
     ['compromised', 1],
     ['destroy-scheduled', 1],

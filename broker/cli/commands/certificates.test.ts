@@ -30,13 +30,16 @@ it.each([
   ['no CRL', { withoutCrl: 1 }, 5, /^1 revoked, but verifiers keep accepting 1/],
   ['an unserved CRL', { crls: [{ ...CRL, isServed: false }] }, 5, /^1 revoked, but verifiers cannot learn/],
   ['an unsigned CRL', { crls: [{ ...CRL, problem: 'frozen' }] }, 5, /^1 revoked, but verifiers cannot learn/],
-])('`certificates revoke` says first whether verifiers learn of it, with %s', async (_, answer, code, first) => {
-  shell.answers('RevokeCertificates', { certificates: [{ serial: '01' }], revoked: 1, ...answer });
-  const revoke = ['certificates', 'revoke', '--serial', '01', '--reason', 'leaked'];
-  expect(await shell.run(revoke)).toMatchObject({ code, out: expect.stringMatching(first) });
-  expect((await shell.run([...revoke, '--json'])).code).toBe(code);
-  expect((await shell.run([...revoke, '--dry-run'])).code).toBe(0);
-});
+])(
+  '`certificates revoke` says first whether verifiers learn of it, with %s',
+  async (_, answer, code, first) => {
+    shell.answers('RevokeCertificates', { certificates: [{ serial: '01' }], revoked: 1, ...answer });
+    const revoke = ['certificates', 'revoke', '--serial', '01', '--reason', 'leaked'];
+    expect(await shell.run(revoke)).toMatchObject({ code, out: expect.stringMatching(first) });
+    expect((await shell.run([...revoke, '--json'])).code).toBe(code);
+    expect((await shell.run([...revoke, '--dry-run'])).code).toBe(0);
+  },
+);
 
 it('an empty `certificates list --json` has its list', async () => {
   shell.answers('ListCertificates', {});

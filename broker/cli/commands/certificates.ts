@@ -22,7 +22,10 @@ import type { FlagsOf } from '../shared/options.ts';
 import { printable, table, write } from '../shared/output.ts';
 import { parseKeyVersionArgument } from './keys/key-lifecycle.ts';
 
-type Outcome = Pick<RevokeCertificatesResponse__Output, 'certificates' | 'revoked' | 'unknown' | 'crls' | 'withoutCrl'>;
+type Outcome = Pick<
+  RevokeCertificatesResponse__Output,
+  'certificates' | 'revoked' | 'unknown' | 'crls' | 'withoutCrl'
+>;
 
 const MAX_FILE_BYTES = 256 * 1024;
 const MAX_SHOWN = 50;
@@ -203,10 +206,14 @@ function requirePublished({ unknown, crls, withoutCrl }: Outcome, isDone: boolea
     });
   if (!isDone) return;
   if (withoutCrl > 0) {
-    throw new CliError(EXIT.incomplete, 'the revocation is recorded, but reaches no verifier except this broker', {
-      advice:
-        "have each verifier block the certificates, or stop trusting their issuer; or, if the issuer's key can still sign, set `crl` in its certificate profile and `listen.publication`, and give verifiers the CRL: see docs/guides/issue-certificates.md#publish-crls",
-    });
+    throw new CliError(
+      EXIT.incomplete,
+      'the revocation is recorded, but reaches no verifier except this broker',
+      {
+        advice:
+          "have each verifier block the certificates, or stop trusting their issuer; or, if the issuer's key can still sign, set `crl` in its certificate profile and `listen.publication`, and give verifiers the CRL: see docs/guides/issue-certificates.md#publish-crls",
+      },
+    );
   }
   if (crls.some(isBehind)) {
     throw new CliError(EXIT.incomplete, 'the revocation is recorded, but not every CRL lists it yet', {

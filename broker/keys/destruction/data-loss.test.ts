@@ -169,7 +169,15 @@ it("waits if another broker's log loses entries during the waiting period", asyn
 });
 
 describe('data that no audit log counts', () => {
-  const macs = { operation: 'mac', generation: 0, token: '', uses: 1, unexpiring: 1, expiresAt: 0, pinnedAt: '' };
+  const macs = {
+    operation: 'mac',
+    generation: 0,
+    token: '',
+    uses: 1,
+    unexpiring: 1,
+    expiresAt: 0,
+    pinnedAt: '',
+  };
   const other = { ...asked, key: 'other' };
 
   /** Adds a version with that origin. Only a created one has an object. */
@@ -188,13 +196,16 @@ describe('data that no audit log counts', () => {
     ['A256GCM', 'bound', 'other applications'],
     ['ES256', 'bound', 'other applications'],
     ['ES256', 'adopted', 'was adopted'],
-  ])('stops the destruction of a version for %s that was %s, unless the gap is accepted', async (algorithm, provenance, reason) => {
-    await deactivated(algorithm, provenance);
-    await expect(a.destructions.check(other, signal)).rejects.toThrow(
-      new RegExp(`${reason}.*keys destroy other@1 --despite-gaps`),
-    );
-    expect((await a.destructions.check({ ...other, despiteGaps: true }, signal)).gaps).toHaveLength(1);
-  });
+  ])(
+    'stops the destruction of a version for %s that was %s, unless the gap is accepted',
+    async (algorithm, provenance, reason) => {
+      await deactivated(algorithm, provenance);
+      await expect(a.destructions.check(other, signal)).rejects.toThrow(
+        new RegExp(`${reason}.*keys destroy other@1 --despite-gaps`),
+      );
+      expect((await a.destructions.check({ ...other, despiteGaps: true }, signal)).gaps).toHaveLength(1);
+    },
+  );
 
   it.each([
     ['ES256', 'created'],

@@ -48,8 +48,8 @@ import {
   type DataLossSources,
   type Dependents,
   outstandingIn,
-  requireAcceptedLoss,
   refuseKnownGaps,
+  requireAcceptedLoss,
   stillRead,
 } from './data-loss.ts';
 import type { AcceptedLoss } from './destroy-command.ts';

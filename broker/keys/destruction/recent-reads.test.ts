@@ -211,16 +211,19 @@ describe('a gap in the search for reads', () => {
     expect((await a.destructions.dependentsOf(scheduled, signal)).reads.gaps).toEqual([]);
   });
 
-  it.each(['lost', 'restored'])('stops a MAC version, which may have made MACs, if a log was %s', async (cause) => {
-    await a.create('m', 'HS256');
-    await a.lifecycle.change('deactivate', 'm', 1);
-    const until = today();
-    b.reader.history.start = async () => ({ restoredAt: until });
-    b.ownLog.gaps.push({ cause, interval: { until } });
-    all.clock.jump(31 * DAY);
-    await expect(check({ key: 'm' })).rejects.toThrow('m@1 may still be needed');
-    expect((await check({ key: 'm', despiteGaps: true })).gaps).toHaveLength(1);
-  });
+  it.each(['lost', 'restored'])(
+    'stops a MAC version, which may have made MACs, if a log was %s',
+    async (cause) => {
+      await a.create('m', 'HS256');
+      await a.lifecycle.change('deactivate', 'm', 1);
+      const until = today();
+      b.reader.history.start = async () => ({ restoredAt: until });
+      b.ownLog.gaps.push({ cause, interval: { until } });
+      all.clock.jump(31 * DAY);
+      await expect(check({ key: 'm' })).rejects.toThrow('m@1 may still be needed');
+      expect((await check({ key: 'm', despiteGaps: true })).gaps).toHaveLength(1);
+    },
+  );
 
   it('is an error if a member answers without its reads', async () => {
     b.sharedKeys.peerQueries.answer({ name: 'evidence', query: { parse: Object } }, () => ({ gaps: [] }));

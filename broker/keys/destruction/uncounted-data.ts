@@ -12,5 +12,7 @@ export function uncountedData(version: KeyVersion, uses: readonly VersionUse[]):
   if (reason !== '') return [{ id: 'uses outside the broker', reason }];
   if (version.purpose !== 'mac') return [];
   if (outputOfVersion(version, uses).count === 0) return [];
-  return [{ id: 'stored MACs', reason: 'it has made MACs, and the broker cannot tell which are still stored' }];
+  return [
+    { id: 'stored MACs', reason: 'it has made MACs, and the broker cannot tell which are still stored' },
+  ];
 }

@@ -2,10 +2,14 @@
 
 import { ENCRYPTING } from '../../../policy/operations.ts';
 import type { Entry } from '../../audit/entry/entry-format.ts';
-import { SUSPENDED_DEACTIVATED } from '../../state/encodings/state-mark.ts';
 import type { DestructionRows } from '../../state/tables/destruction-rows.ts';
 import type { EncryptionRows } from '../../state/tables/encryption-rows.ts';
-import { isRolledBack, type KeyRows, type KeySettingsRow } from '../../state/tables/key-rows.ts';
+import {
+  isRolledBack,
+  type KeyRows,
+  type KeySettingsRow,
+  SUSPENDED_DEACTIVATED,
+} from '../../state/tables/key-rows.ts';
 import type { RotationRows } from '../../state/tables/rotation-rows.ts';
 import type { Replayer, StateDifferences } from './differences.ts';
 import { type EntryPosition, entryPosition, Restrictions, stageOf } from './restrictions.ts';
@@ -53,7 +57,8 @@ export class KeySettingsReplay implements Replayer {
   replayEntry(entry: Entry): void {
     if (entry.kind !== 'method' || entry.key === undefined) return;
     const stage = stageOf(entry);
-    const { state, version, begun, token, durable, rolledBack, deactivated } = entry.detail ?? {};
+    const { version, begun, token, durable, rolledBack } = entry.detail ?? {};
+    const state = stateIn(entry.detail ?? {});
     // A restriction that could not be stored ends without `settings`, so its first entry still counts.
     if ((stage === 'made' && durable !== 'no') || stage === 'not-made') this.#begun.delete(begun);
     else if (stage === 'begun' && typeof version === 'number') {
@@ -63,10 +68,7 @@ export class KeySettingsReplay implements Replayer {
       if (entry.operation === 'Admin.DestroyKeyVersion' && token !== undefined)
         this.#begun.set(`${entry.key}#${version}`, { ...change, state: 'destroying' });
       else if (typeof state === 'string' && state !== 'destroying')
-        this.#begun.set(entry.leaf, {
-          ...change,
-          state: rolledBack === true ? ROLLED_BACK : storedState(state, deactivated),
-        });
+        this.#begun.set(entry.leaf, { ...change, state: rolledBack === true ? ROLLED_BACK : state });
     }
     if (stage !== 'made') return;
     const logged = readSettings(entry.key, entry.detail?.['settings']);
@@ -142,17 +144,22 @@ function strictest(row: KeySettingsRow, logged: KeySettingsRow): KeySettingsRow 
 
 function readSettings(name: string, value: unknown): KeySettingsRow | undefined {
   if (typeof value !== 'object' || value === null) return undefined;
-  const { version, state, deactivated, verify, decryptOnly, rawSigning } = value as Partial<
-    Record<string, unknown>
-  >;
+  const state = stateIn(value);
+  const { version, verify, decryptOnly, rawSigning } = value as Partial<Record<string, unknown>>;
   if (typeof version !== 'number' || typeof state !== 'string' || typeof verify !== 'string')
     return undefined;
   if (typeof decryptOnly !== 'boolean' || typeof rawSigning !== 'boolean') return undefined;
-  return { name, version, state: storedState(state, deactivated), verify, decryptOnly, rawSigning };
+  return { name, version, state, verify, decryptOnly, rawSigning };
 }
 
 /** Entries show every suspension as `suspended`, and that of a deactivated version with `deactivated: true` too. */
-function storedState(state: string, deactivated: unknown): string {
+function stateIn({
+  state,
+  deactivated,
+}: {
+  readonly state?: unknown;
+  readonly deactivated?: unknown;
+}): unknown {
   return state === 'suspended' && deactivated === true ? SUSPENDED_DEACTIVATED : state;
 }
 

@@ -6,7 +6,6 @@
  * snapshot that the member installs may be old, so every call must be safe in any later state of the cluster.
  */
 
-import { SUSPENDED_DEACTIVATED } from '../encodings/state-mark.ts';
 import type { StateStore } from '../sqlite/database.ts';
 import { AbsenceRows, type Losses } from '../tables/absence-rows.ts';
 import { ActivationRows } from '../tables/activation-rows.ts';
@@ -18,7 +17,7 @@ import { CrlRows } from '../tables/crl-rows.ts';
 import { EncryptionRows } from '../tables/encryption-rows.ts';
 import { FreezeRows } from '../tables/freeze-rows.ts';
 import { GuardRows } from '../tables/guard-rows.ts';
-import { KeyRows } from '../tables/key-rows.ts';
+import { KeyRows, SUSPENDED_DEACTIVATED } from '../tables/key-rows.ts';
 import { MemberRows, removedBy } from '../tables/member-rows.ts';
 import { MinDecryptRows } from '../tables/min-decrypt-rows.ts';
 import { PlanRows } from '../tables/plan-rows.ts';

@@ -13,7 +13,7 @@ import type { StateStore } from '../sqlite/database.ts';
 import type { Port } from '../sqlite/port.ts';
 import { forgetAcceptedReads } from './accepted-read-rows.ts';
 
-export type { StateMark, StateTime };
+export { type StateMark, type StateTime, SUSPENDED_DEACTIVATED };
 
 export interface TokenObjectRow {
   readonly tokenSerial: string;
@@ -396,10 +396,25 @@ const RESTRICTED_STATES: Readonly<Record<string, Readonly<Record<string, string>
 };
 
 /** Takes and returns stored states. The result never allows more than `row`, so a restriction is safe to apply late or twice. */
-export function stateAfterRestriction(row: MarkedState, wanted: string): string {
+function stateAfterRestriction(row: MarkedState, wanted: string): string {
   if (wanted === 'suspended' && isRolledBack(row)) return wanted;
   const stored = encodeState(row);
   return RESTRICTED_STATES[wanted]?.[stored] ?? stored;
+}
+
+/** Returns the version's state and time after a restriction at `at`, or undefined if that changes nothing. */
+export function restrictedState(
+  row: MarkedState,
+  wanted: string,
+  at: string,
+): (MarkedState & StateTime) | undefined {
+  const stored = stateAfterRestriction(row, wanted);
+  return stored === encodeState(row) ? undefined : { stateMark: undefined, ...decodeState(stored, at) };
+}
+
+/** Returns the name by which the store's calls identify the version's state. */
+export function storedState(version: MarkedState): string {
+  return encodeState(version);
 }
 
 type MarkedState = Pick<KeyVersionRow, 'state' | 'stateMark'>;

@@ -154,7 +154,14 @@ async function createKeys(member: Member): Promise<void> {
     ];
     const retire = { after: '30d', destroy: true };
     policy.keys = [
-      { id: 'jwt', keys: ['orders/jwt'], publish: { as: 'orders' }, rotation: { every: '50d' }, retire, destroyAfter: '7d' },
+      {
+        id: 'jwt',
+        keys: ['orders/jwt'],
+        publish: { as: 'orders' },
+        rotation: { every: '50d' },
+        retire,
+        destroyAfter: '7d',
+      },
       { id: 'data', keys: ['orders/data'], rotation: { every: '50d', keep: '1d' } },
     ];
   });

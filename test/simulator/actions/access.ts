@@ -100,7 +100,10 @@ export const ACCESS: Actions = {
     );
     if (issued === undefined) return false;
     const serial = new X509Certificate(issued.response.certificate).serialNumber.toLowerCase();
-    const { answer } = await world.command(host, `certificates revoke --serial ${serial} --yes --reason simulated`);
+    const { answer } = await world.command(
+      host,
+      `certificates revoke --serial ${serial} --yes --reason simulated`,
+    );
     return answer?.withoutCrl === 1;
   }),
 

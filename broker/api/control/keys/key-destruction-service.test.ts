@@ -248,7 +248,7 @@ it('DestroyKeyVersion has approvers sign the last read, so that a later one need
   const take = ({ content }) => Promise.reject(new Failure('APPROVAL_REQUIRED', content.text));
   const { ask, destructions } = await deactivated({ approvals: () => ({ take }) });
   fixture.policy = policyOf(`${OPERATORS_POLICY}${WITH_PEOPLE}`);
-  const asked = { key: BOX, version: 1, reason: 'test data' };
+  const asked = { key: BOX, version: 1, reason: 'test data', despiteGaps: true };
   for (const workload of ['first', 'second']) {
     const read = draftOf(workload, { key: BOX, version: 1, operation: 'decrypt', performed: 'yes' });
     const { leafIndex } = await log.append(read);
@@ -256,6 +256,7 @@ it('DestroyKeyVersion has approvers sign the last read, so that a later one need
     const { message } = await failureOf(ask('DestroyKeyVersion', { ...asked, acceptReads: true }));
     expect(JSON.parse(message)).toMatchObject({
       acceptReads: true,
+      without: ['uses outside the broker'],
       reads: [expect.stringMatching(`${workload} at .*${leafIndex}@`)],
     });
   }

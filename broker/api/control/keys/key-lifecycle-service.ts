@@ -3,6 +3,7 @@
 import { requiredApprovalRules } from '../../../../policy/decide/rule-quorum.ts';
 import { Failure } from '../../../common/errors/failure.ts';
 import type { KeyAdministration } from '../../../keys/key-administration.ts';
+import type { KeyVersion } from '../../../keys/key-catalog.ts';
 import { staysDeactivated } from '../../../keys/key-state.ts';
 import {
   type KeyLifecycle,
@@ -30,6 +31,13 @@ const TRANSITION_OF = {
   DeactivateKeyVersion: 'deactivate',
   CompromiseKeyVersion: 'compromise',
 } as const satisfies Record<string, Transition>;
+
+/** Returns what the change's first entry says of the new state, from which recovery completes a restriction. */
+function targetOf(way: Transition, before: KeyVersion | undefined) {
+  if (before === undefined) return { state: TRANSITIONS[way].to };
+  const isDeactivated = way === 'suspend' && staysDeactivated(before);
+  return { state: stateAfter(way, before), ...(isDeactivated && { deactivated: true }) };
+}
 
 export function serveKeyLifecycle(
   { serve, change, position }: OperatorMethods,
@@ -79,9 +87,7 @@ export function serveKeyLifecycle(
       const isReplaced =
         transition === 'compromise' &&
         requiredApprovalRules(services.policy(), 'Admin.RotateKey', key).length === 0;
-      const before = services.catalog.find(key, version);
-      const toBe = before === undefined ? TRANSITIONS[way].to : stateAfter(way, before);
-      const isDeactivated = transition === 'suspend' && before !== undefined && staysDeactivated(before);
+      const target = targetOf(way, services.catalog.find(key, version));
       let wasActive = false;
       const replace = async (): Promise<void> => {
         if (!isReplaced) return;
@@ -94,7 +100,7 @@ export function serveKeyLifecycle(
       using waits = new DisposableStack();
       const { value, leafIndex } = await change(
         permission,
-        { version, state: toBe, ...(isDeactivated && { deactivated: true }), why: truncateForAudit(reason) },
+        { version, ...target, why: truncateForAudit(reason) },
         (note) =>
           versionWithKeyApproval(
             services,

@@ -100,8 +100,10 @@ describe('adoption', () => {
   it('never leads to an active version', async () => {
     await revert('ES256');
     await adopt();
-    for (const verb of ['Activate', 'Resume', 'Suspend'])
+    for (const verb of ['Activate', 'Resume'])
       await expect(admin(`${verb}KeyVersion`, { version: 2 })).rejects.toMatchObject({ reason: 'CONFLICT' });
+    for (const verb of ['Suspend', 'Resume']) await admin(`${verb}KeyVersion`, { version: 2 });
+    expect(fixture.catalog.find(KEY, 2)?.state).toBe('deactivated');
   });
 
   it.each(['ES256', 'A256GCM', 'HS256'])('refuses %s replicas that are different keys', async (algorithm) => {

@@ -19,7 +19,9 @@ it('`keys outstanding` lists ciphertext counts by workload and suggests re-encry
   shell.answers('GetOutstanding', { total: 12, workloads: [{ ...of, workload: '' }] });
   expect((await shell.run(['keys', 'outstanding', 'app/box@1'])).out).toContain('not included: names of');
   shell.answers('GetOutstanding', { total: 0 });
-  expect((await shell.run(['keys', 'outstanding', 'app/box@1'])).out).toMatch(/^0 in total, if .* stored\. Lastmile cannot know/);
+  expect((await shell.run(['keys', 'outstanding', 'app/box@1'])).out).toMatch(
+    /^0 in total, if .* stored\. Lastmile cannot know/,
+  );
 });
 
 it('`keys destroy` prints the deadline for cancelling, and accepts --abandon (allow data loss) only for a single key version', async () => {

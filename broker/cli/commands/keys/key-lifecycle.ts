@@ -41,7 +41,7 @@ const STATE_COMMANDS: Readonly<Record<string, StateCommand>> = {
   suspend: {
     method: 'SuspendKeyVersion',
     description:
-      'Temporarily disable an active or deactivated key version, and remove it from every key set. A verifier with its own copy of the public key still accepts it. A CA version still signs its CRL while another version is active; freeze the key to stop that.',
+      'Temporarily disable a key version. It may be active or deactivated. It leaves every key set, but a verifier with its own copy of the public key still accepts it. A CA version still signs its CRL while another version is active; freeze the key to stop that.',
     example: `payments/jwt@2 --reason 'ticket 4711'`,
     outcome: (id) =>
       `${id} is suspended; to enable it again, run ${lastmile`keys resume ${id} --reason '…'`}`,
@@ -75,8 +75,9 @@ const STATE_COMMANDS: Readonly<Record<string, StateCommand>> = {
 function resumedText(id: string, stillDecrypts: boolean, state: string): string {
   if (stillDecrypts) return `${id} can decrypt its existing ciphertexts again`;
   if (state.startsWith('compromised')) return `${id} will not be destroyed, and remains ${printable(state)}`;
-  if (state.startsWith('deactivated'))
+  if (state.startsWith('deactivated')) {
     return `${id} is resumed as ${printable(state)}; it can only verify and decrypt`;
+  }
   return `${id} is resumed`;
 }
 
