@@ -31,6 +31,7 @@ Exit codes:
   5  incomplete: an audit log or a copy of one is valid but has missing data,
      a broker in the cluster has not confirmed a restrictive change,
      a removed workload still has access,
+     no CRL tells verifiers of a revocation,
      or re-encrypt skipped a symbolic link
   6  serve: the broker was removed from its cluster
  78  serve: the add-ons are missing and cannot be built
