@@ -101,10 +101,13 @@ describe('a restored key whose token has a newer version', () => {
     const outcomes = () => Promise.all(stopped.map((use) => outcomeOf(uses[use]())));
     expect(await outcomes()).toEqual(stopped.map(() => 'KEY_UNUSABLE'));
     expect(await outcomeOf(uses.decrypt())).toBe('ok');
+    // The previous release cannot open a state with this table.
+    expect(fixture.store.firstUseTables()).toEqual(['key_held']);
 
     for (const key of Object.values(KEYS)) await lifecycle.change('resume', key, 1);
     await restart();
     expect(await outcomes()).toEqual(stopped.map(() => 'ok'));
+    expect(fixture.store.firstUseTables()).toEqual([]);
   });
 
   it('is in no key set, watch or export, and signs no CRL', async () => {

@@ -11,6 +11,7 @@ import { isLogKeyName, isReservedKeyName } from '../../../policy/names/key-name.
 import { remedyMetadata } from '../../common/alarms/remedy-text.ts';
 import { lastmileLine } from '../../common/command-hint.ts';
 import { Failure } from '../../common/errors/failure.ts';
+import { SerialWork } from '../../common/serial-work.ts';
 import type { Log } from '../../common/telemetry/log.ts';
 import type { Cluster } from '../../state/cluster/cluster.ts';
 import {
@@ -23,7 +24,9 @@ import {
 } from '../../state/records/namespaces.ts';
 import { RecordStore } from '../../state/records/record-store.ts';
 import type { StateStore } from '../../state/sqlite/database.ts';
+import { portOf } from '../../state/sqlite/port.ts';
 import { BearerRows } from '../../state/tables/bearer-rows.ts';
+import { HeldKeyRows } from '../../state/tables/held-key-rows.ts';
 import { KeyRows } from '../../state/tables/key-rows.ts';
 import type { KeyCatalog, KeyVersion } from '../key-catalog.ts';
 import { type Hold, isHoldable } from '../key-hold.ts';
@@ -35,7 +38,7 @@ import type { UnknownVersions } from './unknown-versions.ts';
 interface RestoreHoldsOptions {
   readonly store: StateStore;
   readonly cluster: Pick<Cluster, 'follow' | 'confirmed'> | undefined;
-  readonly catalog: Pick<KeyCatalog, 'logKey' | 'versions' | 'holdWith' | 'reviewHolds'>;
+  readonly catalog: Pick<KeyCatalog, 'logKey' | 'versions' | 'follow' | 'holdWith' | 'reviewHolds'>;
   readonly keys: Pick<TokenKeys, 'tokens'>;
   readonly unknown: Pick<UnknownVersions, 'known' | 'listOnce'>;
   readonly log: Log;
@@ -80,6 +83,7 @@ export class RestoreHolds implements Disposable {
   /** Tokens whose findings apply here, and are not stored yet. */
   readonly #unstored = new Set<TokenAdapter>();
   readonly #running = new Map<TokenAdapter, Promise<void>>();
+  readonly #listing = new SerialWork();
   #isStarting = true;
   #hasDueTokens = false;
   #isClosed = false;
@@ -93,6 +97,9 @@ export class RestoreHolds implements Disposable {
     });
     options.catalog.holdWith((version) => this.#holdOf(version));
     this.#reload();
+    options.catalog.follow((key) => {
+      if (this.#holds.has(key ?? '')) void this.#listHeldKeys();
+    });
   }
 
   [Symbol.dispose](): void {
@@ -110,6 +117,7 @@ export class RestoreHolds implements Disposable {
   /** Surveys the tokens that have logged in for the first time since the restore. Never rejects. */
   async survey(): Promise<void> {
     if (this.#restore === 0 || this.#isClosed) return;
+    void this.#listHeldKeys();
     const due = this.#dueTokens();
     // A reload may have added or removed a token.
     if (this.#hasDueTokens !== due.length > 0) this.#review();
@@ -137,6 +145,7 @@ export class RestoreHolds implements Disposable {
     await this.#records.claim(RESTORE_RELEASES, { restore: this.#restore, key, version });
     this.#releases.set(`${key}#${version}`, this.#restore);
     this.#options.catalog.reviewHolds(key);
+    await this.#listHeldKeys();
     await this.#options.cluster?.confirmed();
   }
 
@@ -211,6 +220,7 @@ export class RestoreHolds implements Disposable {
     const restore = this.#restore;
     // Store the holds first, so that neither a peer nor a restart finds the token surveyed and its keys free.
     for (const hold of this.#holds.values()) await this.#records.insert(RESTORE_HOLDS, hold);
+    await this.#listHeldKeys();
     if (!isComplete) return;
     for (const id of idsOf(token)) await this.#records.insert(RESTORE_SURVEYS, { restore, token: id });
     this.#unstored.delete(token);
@@ -231,6 +241,18 @@ export class RestoreHolds implements Disposable {
     for (const id of idsOf(token)) this.#surveyed.add(id);
     this.#unstored.add(token);
     this.#review();
+  }
+
+  /** Updates `HeldKeyRows`, once the holds are stored. Never rejects: the next survey tries again. */
+  async #listHeldKeys(): Promise<void> {
+    const { store } = this.#options;
+    const update = async (): Promise<void> => {
+      if (this.#isClosed) return;
+      const stored = new Set(this.#records.list(RESTORE_HOLDS, 'all').map(({ key }) => key));
+      const keys = [...stored.intersection(new Set(this.undecided().map(({ name }) => name)))].sort();
+      if (keys.join() !== new HeldKeyRows(store).all().join()) await portOf(HeldKeyRows, store).replace(keys);
+    };
+    if (this.#holds.size > 0) await this.#listing.enqueue(update).catch(() => undefined);
   }
 
   #reload(): void {

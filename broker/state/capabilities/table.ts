@@ -129,7 +129,7 @@ const TABLE = {
     },
   },
   'restore holds': {
-    neededBy: 'no member',
+    neededBy: 'every member',
     inPolicy: 'never',
     rollback: { effect: 'blocks', uses: heldVersions },
   },

@@ -99,6 +99,7 @@ const NEVER_WAIT = Object.entries({
   keys: 'restrict putCompromised addReplica takeOff putLostVersion putSettings',
   keySetAges: 'handOut',
   members: 'change',
+  heldKeys: 'replace',
   minDecrypt: 'change',
   plans: 'add pause cancel',
   policy: 'dropTexts putText propose changeAfter found',

@@ -32,6 +32,7 @@ import { FormatRows } from '../tables/format-rows.ts';
 import { FreezeRows } from '../tables/freeze-rows.ts';
 import { GapRows } from '../tables/gap-rows.ts';
 import { GuardRows } from '../tables/guard-rows.ts';
+import { HeldKeyRows } from '../tables/held-key-rows.ts';
 import { KeyRows } from '../tables/key-rows.ts';
 import { KeySetAgeRows } from '../tables/key-set-age-rows.ts';
 import { MemberRows } from '../tables/member-rows.ts';
@@ -276,6 +277,10 @@ export const SHARED_PORTS: Readonly<Record<string, SharedPort>> = {
     spend: ['restrict', 'proceeds'],
     spendUnclaimed: ['change', 'proceeds'],
   }),
+  heldKeys: {
+    ...port(HeldKeyRows, { all: 'local', replace: ['change', 'proceeds'] }),
+    firstUseTable: 'key_held',
+  },
   renewalDismissals: {
     ...port(RenewalDismissalRows, {
       all: 'local',

@@ -23,6 +23,10 @@ export const FIRST_USE_TABLES = {
       PRIMARY KEY (workload, first_key)
     ) STRICT;`,
   },
+  key_held: {
+    capability: 'restore holds',
+    sql: 'CREATE TABLE key_held (key TEXT NOT NULL PRIMARY KEY) STRICT;',
+  },
 } as const;
 
 export type FirstUseTable = keyof typeof FIRST_USE_TABLES;

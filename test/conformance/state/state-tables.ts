@@ -146,6 +146,7 @@ export const STATE_TABLES: Readonly<Record<string, Readonly<Record<string, Colum
     renewed_at: harmless('only decides whether an alarm is shown'),
     replaced_by: harmless('only decides whether an alarm is shown'),
   },
+  key_held: { key },
   key_consumer: {
     key,
     workload: key,
