@@ -81,8 +81,9 @@ async function* decrypted(
       opened({ key, ciphertext, associatedData }),
     );
   } catch (error) {
-    if (error instanceof AesV3Error)
+    if (error instanceof AesV3Error) {
       throw new CliError(EXIT.unverified, error.message, { advice: AES_V3_ADVICE });
+    }
     if (error instanceof EnvelopeError) throw new CliError(EXIT.unverified, error.message, { cause: error });
     throw error;
   }

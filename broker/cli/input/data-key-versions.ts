@@ -7,6 +7,7 @@ import { LastmileError } from '../../client/transport/errors.ts';
 /** Two SHA-256 digests and two more bytes (RFC 8017, section 7.1.1). */
 const OAEP_OVERHEAD_BYTES = 66;
 const SMALLEST_MODULUS_BYTES = 256;
+const COMPROMISED_STATES = ['compromised', 'compromised-decrypts'];
 
 /** Asks once for each key. An omitted `version` means the active one. */
 export class KeyVersions {
@@ -21,9 +22,9 @@ export class KeyVersions {
     return (await this.#modulusBytes(key, version)) !== undefined;
   }
 
-  async isCompromised(key: string, version: number): Promise<boolean> {
-    const state = (await this.#find(key, version))?.state;
-    return state === 'compromised-decrypts' || state === 'compromised';
+  async compromised(key: string): Promise<number[]> {
+    const versions = await this.#versionsOf(key);
+    return versions.filter(({ state }) => COMPROMISED_STATES.includes(state)).map(({ version }) => version);
   }
 
   /** True if the key is an RSA key, and cannot encrypt this directly. */
@@ -44,11 +45,15 @@ export class KeyVersions {
   }
 
   async #find(key: string, version: number | undefined): Promise<WatchedVersion | undefined> {
-    const asked = this.#byKey.get(key) ?? this.#ask(key);
-    this.#byKey.set(key, asked);
-    const versions = await asked;
+    const versions = await this.#versionsOf(key);
     if (version === undefined) return versions.findLast(({ state }) => state === 'active');
     return versions.find((candidate) => candidate.version === version);
+  }
+
+  #versionsOf(key: string): Promise<readonly WatchedVersion[]> {
+    const asked = this.#byKey.get(key) ?? this.#ask(key);
+    this.#byKey.set(key, asked);
+    return asked;
   }
 
   async #ask(key: string): Promise<readonly WatchedVersion[]> {

@@ -61,8 +61,9 @@ export class NewDataKey {
   async discardOld(): Promise<void> {
     const { context, client, flags } = this.#run;
     const opened = this.#opened;
-    if (opened === undefined || this.#made === undefined)
+    if (opened === undefined || this.#made === undefined) {
       throw new Error('the new envelope is not written yet');
+    }
     const discarded = callWithApproval(context, flags, (options) =>
       client.reEncrypt({ ...opened, discard: true }, followUp(options, `discard\0${this.#item}`)),
     );

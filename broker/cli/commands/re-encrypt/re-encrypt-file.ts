@@ -49,11 +49,11 @@ export async function reEncryptFile(files: FileRun, path: string): Promise<Outco
   await replaceFileHeader(path, async (file) => {
     const stored = await readStored(files, file);
     if (stored === undefined) return undefined;
-    const { input, header, isActive, length } = stored;
+    const { header, isActive, length } = stored;
     needsNewDataKey = header !== undefined && run.flags.newDataKey === true;
     if (needsNewDataKey) return undefined;
     outcome = 'upToDate';
-    if (isActive && !promisesContext(run.flags, input)) return undefined;
+    if (await isUpToDate(run, stored)) return undefined;
     const make = async (): Promise<Uint8Array> => {
       const { bytes, isChanged } = await newBeginning(run, path, stored);
       if (isChanged || !isActive) outcome = 'reEncrypted';
@@ -62,6 +62,12 @@ export async function reEncryptFile(files: FileRun, path: string): Promise<Outco
     return { length, make };
   });
   return needsNewDataKey ? await replaceDataKey(files, path) : outcome;
+}
+
+async function isUpToDate(run: ReEncryptRun, { input, header, isActive }: Stored): Promise<boolean> {
+  if (!isActive) return false;
+  if (promisesContext(run.flags, input)) return false;
+  return header === undefined || !(await run.mayBeExposed(input.key));
 }
 
 /** Returns undefined if the file is no ciphertext, or belongs to a key other than `--key`. */
@@ -101,7 +107,7 @@ async function readStored(
 async function newBeginning(
   run: ReEncryptRun,
   path: string,
-  { input, header }: Stored,
+  { input, header, isActive }: Stored,
 ): Promise<{ readonly bytes: Uint8Array; readonly isChanged: boolean }> {
   const { context, client, flags } = run;
   const item = itemName(path, input.ciphertext);
@@ -115,6 +121,7 @@ async function newBeginning(
     const bytes = await rewrappedHeader(header, input.associatedData, (ciphertext, associatedData) =>
       again({ ...input, ciphertext, associatedData, dataKey: true }),
     );
+    if (isActive) run.unexposedKeys.add(input.key);
     return { bytes, isChanged };
   }
   await run.warnIfDataKey(input.ciphertext);

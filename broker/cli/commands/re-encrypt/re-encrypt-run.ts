@@ -19,6 +19,8 @@ export class ReEncryptRun<Flags extends ReEncryptFlags = ReEncryptFlags> {
   readonly flags: Flags;
   readonly versions: KeyVersions;
   readonly missingOptions = new MissingOptions();
+  /** The keys for which the broker has rewrapped a data key of the active version. */
+  readonly unexposedKeys = new Set<string>();
   readonly #warned = new Set<string>();
 
   constructor(context: CliContext, client: LastmileClient, flags: Flags) {
@@ -34,6 +36,12 @@ export class ReEncryptRun<Flags extends ReEncryptFlags = ReEncryptFlags> {
     return this.flags.envelopeVersion === '4' ? 4 : 2;
   }
 
+  /** True if a thief may know data keys under the active version. Only the broker's answer to a rewrap can tell. */
+  async mayBeExposed(key: string): Promise<boolean> {
+    if (this.unexposedKeys.has(key)) return false;
+    return (await this.versions.compromised(key)).length > 0;
+  }
+
   /** Call it before a direct ciphertext is re-encrypted. Only its owner knows if it is the output of GenerateDataKey. */
   async warnIfDataKey(ciphertext: Uint8Array): Promise<void> {
     const parsed = parseCiphertext(ciphertext);
@@ -41,7 +49,7 @@ export class ReEncryptRun<Flags extends ReEncryptFlags = ReEncryptFlags> {
     const { algorithm, sealed, key, version } = parsed;
     const mayBeDataKey = isRsaEncryption(algorithm) || sealed.length === DATA_KEY_BYTES + TAG_BYTES;
     if (!mayBeDataKey) return;
-    if (!(await this.versions.isCompromised(key, version))) return;
+    if (!(await this.versions.compromised(key)).includes(version)) return;
     const id = `${key}@${version}`;
     await this.warnOnce(
       `${printable(id)} is compromised, and a ciphertext that holds a program's data key keeps that exposed key: have the program replace it, then check ${lastmile`keys outstanding ${id}`}`,

@@ -466,6 +466,28 @@ describe('re-encrypt --new-data-key', () => {
     ]);
   });
 
+  it('without it, asks the broker before it calls envelopes up to date after a theft', async () => {
+    active = 2;
+    mkdirSync(shell.path('rewrapped'));
+    await encrypt('app/box', 'rewrapped/0', LARGE);
+    for (let i = 1; i < 50; i++) writeFileSync(shell.path(`rewrapped/${i}`), read('rewrapped/0'));
+    const versions = [{ version: 1, state: 'compromised' }];
+    shell.answers('WatchKeys', { cursor: 'c', keys: [{ key: 'app/box', versions }] });
+    const move = shell.broker.answers.get('ReEncrypt')!;
+    let isExposed = true;
+    let rewraps = 0;
+    shell.broker.answers.set('ReEncrypt', (request, call) => {
+      if (isExposed) throw refusal('KEY_UNUSABLE', 'no', 'exposed', { cause: 'data-key-exposed' });
+      rewraps++;
+      return move(request, call);
+    });
+    const line = ['re-encrypt', 'rewrapped', '--as', 'payments'];
+    expect(await shell.run(line)).toMatchObject({ code: 1, out: expect.stringContaining(' 0 already') });
+    isExposed = false;
+    expect(await shell.run(line)).toMatchObject({ code: 0, out: expect.stringContaining('50 already') });
+    expect(rewraps).toBeLessThanOrEqual(16);
+  });
+
   it.each([
     [32, 1],
     [31, 0],
