@@ -246,6 +246,8 @@ export const RARE_PATHS: Readonly<Record<string, string>> = {
     '1 spend-everything:1:77 member-loses-key:0:36 spend-again:1:59 repair spend-again',
   'the remedy restores a key whose last active version was deactivated after an adoption':
     '2 zone-fails:0:65 restore:2:60 repair:2:81 deactivate:2:24 status:0:38 repair',
+  'a deactivated version is suspended, and resumes as deactivated after a restart':
+    '2 sign-jwt mac replace-version:0:9 suspend suspend:0:3 suspend:0:7 backup resume restart read repair',
   'a plan can be cancelled, and ciphertexts abandoned':
     '1 encrypt rotate:0:7 destroy:0:4 abandon start-plan:0:2 steer-plan:0:0 prune repair',
   'an ML-DSA key gets a certificate before and after a restart':

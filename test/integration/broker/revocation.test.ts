@@ -57,7 +57,7 @@ test('OpenSSL rejects a revoked certificate as soon as the command returns', asy
   for (let i = 0; i < 3; i++) leaves.push((await ca.issue()).leaf);
   writeFileSync(here('api.pem'), String(leaves[0]));
   expect(run()).toMatch(/DNS:api.example +payments\/ca#1 .*\n3 of 3\n$/);
-  expect(run()).toMatch(/keyCompromise\n1 revoked\nCRL \d+ of payments\/ca#1 is served at https:/);
+  expect(run()).toMatch(/^1 revoked\n.*keyCompromise\nCRL \d+ of payments\/ca#1 is served at https:/s);
   expect(await verdicts()).toBe('revoked good good');
   // The guide's serial is unknown, which must not prevent revoking the other one.
   expect(run(`${guide.shift()} --serial ${leaves[1]!.serialNumber}`, 1)).toMatch(
@@ -70,7 +70,7 @@ test('OpenSSL rejects a revoked certificate as soon as the command returns', asy
   await using admin = await operator(instance);
   const issuer = { key: 'payments/ca', version: 1, reason: 'incident' };
   await admin.admin('SuspendKeyVersion', issuer);
-  for (const _ of [1, 2]) expect(run(guide[0]!, 1)).toContain('cannot sign a CRL');
+  for (const _ of [1, 2]) expect(run(guide[0]!, 5)).toContain('cannot sign a CRL');
   await expectRemedy(
     'crl-unsigned',
     async () => (await status(admin)).alarms,
