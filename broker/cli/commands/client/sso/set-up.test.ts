@@ -1,7 +1,7 @@
 // @module-tag heavy
 
 import { generateKeyPairSync, X509Certificate } from 'node:crypto';
-import { readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { chmodSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs';
 import { afterAll, beforeEach, expect, it } from 'vitest';
 import { stringify } from 'yaml';
 import { CommandLine } from '../../../../../test/fakes/commands/command-line.ts';
@@ -101,6 +101,16 @@ it.each([
   cli.answers('ReloadConfiguration', {});
   await run('--client-secret-file', at('secret'));
   expect(JSON.parse(readFileSync(at('client/sso-auditor.json'), 'utf8')).login.clientSecret).toBe('s3cret');
+});
+
+it('makes a profile private when it adds a client secret', async () => {
+  hasKey({ publicKeyPem: publicKey(), replicas: [] });
+  cli.answers('ReloadConfiguration', {});
+  await run();
+  chmodSync(at('client/sso-auditor.json'), 0o644);
+  writeFileSync(at('secret'), 'another');
+  await run('--client-secret-file', at('secret'));
+  expect(statSync(at('client/sso-auditor.json')).mode & 0o777).toBe(0o600);
 });
 
 it.each([
