@@ -181,7 +181,8 @@ export class World implements AsyncDisposable {
       );
     const wasPartitioned = host.isPartitioned;
     let outcome = await call();
-    if (outcome.response?.valid === false && outcome.response.versionsUntried)
+    // Only the search for a MAC may stay unfinished.
+    if (operation === 'verify-mac' && outcome.response?.versionsUntried)
       outcome = await call({ version: input.version, requestId: undefined });
     if (outcome.response?.valid === false)
       outcome = { refusal: { reason: 'not valid', message: 'it does not verify', performed: 'yes' } };
