@@ -33,7 +33,10 @@ beforeEach(async () => {
   fixture = new KeyUseFixture();
   uses = await everyUse(fixture);
 });
-afterEach(() => fixture.close());
+afterEach(() => {
+  vi.useRealTimers();
+  return fixture.close();
+});
 
 /** Wires the parts as a starting broker does, short of the survey. */
 function open(): void {
@@ -41,8 +44,7 @@ function open(): void {
   unknown = new UnknownVersions({ catalog, keys, peers: undefined });
   holds = new RestoreHolds({ store, catalog, keys, unknown, cluster: undefined, log: () => undefined });
   unknown.isDismissed = (object) => new Dismissals(store).has(object);
-  unknown.afterListing = () => holds.survey();
-  unknown.requireUnusedName = (key, imported) => holds.requireUnusedName(key, imported);
+  unknown.restore = holds;
   lifecycle = new KeyLifecycle(catalog, keys, undefined, undefined, holds);
   const none = undefined;
   administration = new KeyAdministration(
@@ -273,6 +275,19 @@ describe('a key that the backup lacks', () => {
       });
     await new Dismissals(fixture.store).add(ofOtherKeys[0]);
     expect((await create('app/lost')).version).toBe(2);
+  });
+
+  it('is refused although the listing after a restart is slow', async () => {
+    place('app/lost#7');
+    await restore();
+    const page = await fixture.token.administration.list('');
+    vi.useFakeTimers({ toFake: ['setTimeout', 'clearTimeout'] });
+    const slow = new Promise((resolve) => setTimeout(resolve, 60_000, page));
+    vi.spyOn(fixture.token.administration, 'list').mockReturnValue(slow);
+    await restart();
+    const creating = outcomeOf(create('app/lost'));
+    await vi.advanceTimersByTimeAsync(60_000);
+    expect(await creating).toBe('CONFLICT');
   });
 
   it('can be imported by its own label', async () => {

@@ -149,16 +149,21 @@ export class RestoreHolds implements Disposable {
     await this.#options.cluster?.confirmed();
   }
 
+  /** True if a restore may have lost a key of this name. A lost log key cannot be adopted, and must be replaced. */
+  guardsName(key: string): boolean {
+    const { catalog } = this.#options;
+    if (this.#restore === 0 || isLogKeyName(key, catalog.logKey)) return false;
+    return catalog.versions(key).length === 0;
+  }
+
   /**
    * Keeps a new key from taking the name of one that the backup lacks, whose data it could not read. Importing one of
-   * that key's own objects is allowed. So is a new log key, which cannot be adopted.
+   * that key's own objects is allowed.
    * @throws Failure CONFLICT if the tokens have such a key; TOKEN_UNREACHABLE if a token that is away may have one
    */
   requireUnusedName(key: string, imported?: Pick<FoundObject, 'ckaId' | 'label'>): void {
-    const { catalog, unknown } = this.#options;
-    if (this.#restore === 0 || isLogKeyName(key, catalog.logKey)) return;
-    if (catalog.versions(key).length > 0) return;
-    const objects = unknown.known(key);
+    if (!this.guardsName(key)) return;
+    const objects = this.#options.unknown.known(key);
     if (objects.some(({ ckaId, label }) => ckaId === imported?.ckaId && label === imported.label)) return;
     if (objects.length > 0) throw nameOnTokens(key);
     const away = this.#dueTokens().find((token) => !isLoggedIn(token));

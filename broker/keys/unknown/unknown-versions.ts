@@ -44,6 +44,13 @@ interface UnknownVersionsOptions {
   readonly peers: Pick<OtherBrokers, 'catchUp'> | undefined;
 }
 
+/** See `RestoreHolds`. */
+interface AfterRestore {
+  survey(): Promise<void>;
+  guardsName(key: string): boolean;
+  requireUnusedName(key: string, imported?: Pick<FoundObject, 'label' | 'ckaId'>): void;
+}
+
 interface Candidate {
   readonly object: UnknownObject;
   readonly sighting: Sighting;
@@ -70,10 +77,7 @@ const POLL_MS = 200;
 export class UnknownVersions implements Disposable {
   /** A dismissed object holds nothing and raises no alert. Its number stays out of use. */
   isDismissed: (object: UnknownObject) => boolean = () => false;
-  /** A search awaits this, so that a restore's survey sees each object before an operator can decide about it. */
-  afterListing: () => Promise<void> = async () => undefined;
-  /** Called before a new key gets its name. @throws Failure see `RestoreHolds.requireUnusedName` */
-  requireUnusedName: (key: string, imported?: Pick<FoundObject, 'label' | 'ckaId'>) => void = () => undefined;
+  restore: AfterRestore | undefined;
   readonly #options: UnknownVersionsOptions;
   readonly #byToken = new WeakMap<TokenAdapter, TokenSurvey>();
   /** In a cluster, the sightings that no peer has recorded or removed in time. */
@@ -139,7 +143,8 @@ export class UnknownVersions implements Disposable {
         return { token: token.name, why: survey.failure };
       }),
     );
-    await this.afterListing();
+    // The survey must see each object before an operator can adopt or dismiss it.
+    await this.restore?.survey();
     const stale = await this.#awaitPeers(names ?? [...this.#options.catalog.names(), ...this.#otherNames()]);
     const objectsOf = (wanted: readonly string[] | undefined): UnknownObject[] =>
       (withDismissed ? this.#candidates(wanted) : this.#undismissed(wanted)).map(({ object }) => object);
@@ -163,10 +168,17 @@ export class UnknownVersions implements Disposable {
 
   /** Looks for the key's next versions, for `freeNumber`. No token or object can make it fail. */
   async lookFor(key: string, kind: FoundObject['kind']): Promise<void> {
+    // A search by label misses a lost key of another kind, or one whose first version was destroyed.
+    const isGuarded = this.restore?.guardsName(key) === true;
     const looking = this.#look(key, kind, (survey) =>
-      this.#needsListing(key, survey) ? Number.POSITIVE_INFINITY : BRIEF_MS,
+      isGuarded || this.#needsListing(key, survey) ? Number.POSITIVE_INFINITY : BRIEF_MS,
     );
     await this.#unlessUrgent(key, looking);
+  }
+
+  /** Call it after `lookFor`. @throws Failure see `RestoreHolds.requireUnusedName` */
+  requireUnusedName(key: string, imported?: Pick<FoundObject, 'label' | 'ckaId'>): void {
+    this.restore?.requireUnusedName(key, imported);
   }
 
   /** True if a restore holds the key, its tokens have a newer version, or a listing has yet to show that they have none. */

@@ -119,8 +119,7 @@ export function keysOnTokens(options: {
   });
   const unknownVersions = new UnknownVersions({ catalog, keys, unfinished, claims, peers: sharedKeys });
   const restoreHolds = new RestoreHolds({ ...options, keys, unknown: unknownVersions });
-  unknownVersions.afterListing = () => restoreHolds.survey();
-  unknownVersions.requireUnusedName = (key, imported) => restoreHolds.requireUnusedName(key, imported);
+  unknownVersions.restore = restoreHolds;
   const administration = new KeyAdministration(
     catalog,
     keys,
