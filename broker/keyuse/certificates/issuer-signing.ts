@@ -116,8 +116,9 @@ export class IssuerSigning {
       );
     }
     const current = catalog.find(name, version.version);
-    if (current?.hold !== undefined)
+    if (current?.hold !== undefined) {
       return conflict(`${id} is held since a restore: see ${lastmile`status`}`);
+    }
     const state = current?.state ?? 'destroyed';
     // A suspended version keeps signing CRLs while another is active. Suspending the last one stops the issuer.
     const isStopped = state === 'suspended' && catalog.find(name, 0) === undefined;

@@ -105,8 +105,9 @@ export class KeyWatch {
   /** Shows a version as compromised if its key pair is compromised under another name, as the key status list does. */
   #asShown(version: KeyVersion): KeyVersion {
     if (isWithdrawn(version.state)) return version;
-    if (this.#options.catalog.compromised.hasAny(everyObject(version)))
+    if (this.#options.catalog.compromised.hasAny(everyObject(version))) {
       return { ...version, state: 'compromised' };
+    }
     return version.hold === undefined ? version : { ...version, state: shownState(version) };
   }
 

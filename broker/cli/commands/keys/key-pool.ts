@@ -132,15 +132,19 @@ async function fill(
     const result = await createKeyIfAbsent(client, request).catch(unlessNameOnTokens);
     if (result === undefined) continue;
     unused++;
-    if (result.versions.some(({ publicKeys }) => publicKeys > 1)) {
-      throw new CliError(EXIT.failed, `${key} is a different key on each token, so it cannot be claimed`, {
-        advice: 'select one token with --token, or use an algorithm that the tokens can replicate',
-      });
-    }
+    requireOnePublicKey(key, result.versions);
     if (created.length === 0) await reportPlacement(context, { key, version: 1 }, result.soleToken);
     if (result.created) created.push(key);
   }
   return { unused, created };
+}
+
+function requireOnePublicKey(key: string, versions: readonly { readonly publicKeys: number }[]): void {
+  if (versions.some(({ publicKeys }) => publicKeys > 1)) {
+    throw new CliError(EXIT.failed, `${key} is a different key on each token, so it cannot be claimed`, {
+      advice: 'select one token with --token, or use an algorithm that the tokens can replicate',
+    });
+  }
 }
 
 /** A key that a restore has lost keeps its name. @throws any other error */

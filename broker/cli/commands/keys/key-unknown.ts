@@ -102,8 +102,9 @@ async function list(client: ControlClient, names: readonly string[], flags: Unkn
   };
   const selected = { objects: objects.filter(isSelected), ofOtherKeys: ofOtherKeys.filter(isSelected) };
   const isNoneSelected = selected.objects.length + selected.ofOtherKeys.length === 0;
-  if (isNoneSelected && objects.length > 0 && unsearched.length === 0)
+  if (isNoneSelected && objects.length > 0 && unsearched.length === 0) {
     throw new CliError(EXIT.failed, 'there are unknown objects, but none with that version, token or CKA_ID');
+  }
   return { ...selected, unsearched };
 }
 
