@@ -32,12 +32,19 @@ const CONTENTS = {
 const ENVELOPES = ['rewrapped', 'large'] as const;
 const OPERATIONS = ['sign', 'verify', 'encrypt', 'decrypt', 're-encrypt', 'generate-data-key'];
 const OWNERS = [
-  { owner: 'aes', creation: '--algorithm A256GCM --token s', envelopeVersion: 2, zero: '0 in total…' },
+  {
+    owner: 'aes',
+    creation: '--algorithm A256GCM --token s',
+    envelopeVersion: 2,
+    zero: '0 in total…',
+    exitCode: 0,
+  },
   {
     owner: 'rsa',
     creation: '--algorithm RSA-OAEP-256 --token a',
     envelopeVersion: 3,
-    zero: 'The total is unknown: 0 were counted.\n[exit code 5]',
+    zero: 'The total is unknown: 0 were counted.',
+    exitCode: 5,
   },
 ] as const;
 
@@ -65,7 +72,7 @@ async function openWith(dataKey: Uint8Array, envelope: Buffer): Promise<Buffer> 
 
 const wrappedKeyOf = async (envelope: Buffer) => (await readHeader(ByteSource.of(envelope))).wrapped;
 
-describe.each(OWNERS)('a stolen $owner key', ({ owner, creation, envelopeVersion, zero }) => {
+describe.each(OWNERS)('a stolen $owner key', ({ owner, creation, envelopeVersion, zero, exitCode }) => {
   const key = `${owner}/data`;
   const path = (name: string) => `${owner}-archive/${name}`;
   const oldFiles = new Map<string, Buffer>();
@@ -76,6 +83,7 @@ describe.each(OWNERS)('a stolen $owner key', ({ owner, creation, envelopeVersion
       fill: {
         payments: owner,
         'archive/': path(''),
+        'keys outstanding payments/data@1': `keys outstanding ${key}@1 && code=0 || code=$?; [ $code = ${exitCode} ]`,
         '0 in total…': zero,
       },
     });
@@ -145,7 +153,11 @@ describe.each(OWNERS)('a stolen $owner key', ({ owner, creation, envelopeVersion
   it('opens and forges nothing after the runbook, while the owner reads everything', async () => {
     expect(await runbook().follow('5.')).not.toContain('EXPOSED');
     await site.restart();
-    const outstanding = (version: number) => site.as('operator').json(`keys outstanding ${key}@${version}`);
+    const outstanding = async (version: number) => {
+      const { code, out } = await site.as('operator').attempt(`keys outstanding ${key}@${version} --json`);
+      expect(code).toBe(exitCode);
+      return JSON.parse(out);
+    };
     await soon(async () => expect(await outstanding(1)).toMatchObject({ total: '0', exposedDataKeys: '0' }));
     expect(await outstanding(2)).toMatchObject({ total: '3' });
     for (const [name, content] of Object.entries(CONTENTS))
