@@ -1,5 +1,5 @@
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
-import { policyOf } from '../../../test/fakes/key-use/key-use-fixture.ts';
+import { callerOf, callFor, POLICY, policyOf } from '../../../test/fakes/key-use/key-use-fixture.ts';
 import { ALICE } from '../../../test/fakes/key-use/operator-services.ts';
 import { RotatingFixture } from '../../../test/fakes/key-use/rotating-fixture.ts';
 import { expectAlarm } from '../../../test/fakes/monitoring/alarms.ts';
@@ -236,4 +236,42 @@ it('says when the broker has put a key on one token', async () => {
   const toEd25519 = { algorithms: ['Ed25519'] };
   expect(JSON.stringify(await change('PlanRotations', toEd25519))).toContain('goes on one token');
   expect(await change('RotateKey', toEd25519)).toMatchObject({ soleToken: 'one' });
+});
+
+describe('data from before a change of algorithm', () => {
+  const named = { key, version: 0, algorithm: '' };
+  const bytes = Buffer.from('a row');
+  async function switchTo(algorithm: string): Promise<void> {
+    broker.policyIs('');
+    await change('RotateKey', { algorithms: [algorithm] });
+    broker.keys.policy = policyOf(POLICY);
+  }
+
+  it.each([
+    ['RSA-OAEP-256', 'A256GCM'],
+    ['A256GCM', 'RSA-OAEP-256'],
+  ])('still decrypts and re-encrypts from %s to %s', async (before, after) => {
+    await broker.keys.create(key, before);
+    broker.keys.policy = policyOf(POLICY);
+    const { encryption } = broker.keys.keyUse;
+    const bound = { key, associatedData: new Uint8Array() };
+    const old = await encryption.encrypt(callerOf(), callFor(), { ...named, ...bound, plaintext: bytes });
+    await switchTo(after);
+    const moved = await encryption.reEncrypt(callerOf(), callFor(), { ...bound, ciphertext: old.ciphertext });
+    expect(moved.version).toBe(2);
+    for (const { ciphertext } of [old, moved]) {
+      const { plaintext } = await encryption.decrypt(callerOf(), callFor(), { ...bound, ciphertext });
+      expect(Buffer.from(plaintext)).toEqual(bytes);
+    }
+  });
+
+  it('still verifies as a MAC', async () => {
+    await broker.keys.create(key, 'HS256');
+    broker.keys.policy = policyOf(POLICY);
+    const { macs } = broker.keys.keyUse;
+    const { mac } = await macs.compute(callerOf(), callFor(), { ...named, message: bytes });
+    await switchTo('HS512');
+    const verdict = await macs.verify(callerOf(), callFor(), { ...named, message: bytes, mac });
+    expect(verdict).toMatchObject({ valid: true, version: 1 });
+  });
 });

@@ -7,6 +7,7 @@ import { once } from '../../../test/fakes/cluster/memory-cluster.ts';
 import { policyOf } from '../../../test/fakes/key-use/key-use-fixture.ts';
 import { expectAlarm } from '../../../test/fakes/monitoring/alarms.ts';
 import { rotationAlarms } from '../../server/status/rotations.ts';
+import { announceCapabilities } from '../../state/capabilities/members.ts';
 
 const HOUR = 3_600_000;
 const asked = { key: 'k', by: 'alice', reason: 'old' };
@@ -40,6 +41,17 @@ const waits = (broker: KeysBroker, words: string) =>
   once(broker, () =>
     `${broker.rotations.of('k')?.problem}${broker.rotations.of('k')?.awaited}`.includes(words),
   );
+
+it("has the leader apply another member's changes, once it has announced that it can", async () => {
+  const request = { ...asked, overlapMs: HOUR, changes: { verify: 'sampled' } };
+  await expect(b.rotations.begin(request)).rejects.toThrow('upgrade and start a');
+  announceCapabilities(a.cluster);
+  a.cluster.announce();
+  await once(b, () => b.cluster.peers().some(({ reports }) => 'features' in reports));
+  await b.rotations.begin(request);
+  await reached(b, 'active', 'pre-activation');
+  expect(b.catalog.find('k', 2)?.verify).toBe('sampled');
+});
 
 it('accepts one of two concurrent rotations, and runs it on the leader', async () => {
   const begun = await Promise.allSettled(
