@@ -15,8 +15,8 @@ import { lastmileLine } from '../common/command-hint.ts';
 import { toOperatorFailure } from '../common/errors/adapter-failure.ts';
 import { Failure } from '../common/errors/failure.ts';
 import { SerialWork } from '../common/serial-work.ts';
-import type { KeyChanges } from '../state/encodings/key-changes.ts';
 import type { Freezes } from '../state/freezes.ts';
+import type { KeyChanges } from '../state/tables/rotation-rows.ts';
 import {
   afterNarrowing,
   exposesWrappedKeys,

@@ -86,8 +86,9 @@ async function fetchVersion(client: LastmileClient, key: string, flags: Flags): 
     ...optionalVersion(flags.keyVersion),
   });
   const { pem, jwk, otherJwks } = publicKey;
-  if (otherJwks.length > 0 && flags.all !== true && !holdsSeveralKeys(flags))
+  if (otherJwks.length > 0 && flags.all !== true && !holdsSeveralKeys(flags)) {
     throw severalKeys(key, publicKey);
+  }
   if (isOnlyJson(flags)) return { content: '', about: publicKey };
   const keys = [jwk, ...otherJwks, ...(withNext ? (publicKey.next?.jwks ?? []) : [])];
   const forms = {

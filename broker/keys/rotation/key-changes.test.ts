@@ -7,7 +7,6 @@ import { guardingOnlyYaml } from '../../../test/fakes/policy/lifecycle-methods.t
 import { WITH_KEY_CHANGES } from '../../proto/methods.ts';
 import { rotationAlarms } from '../../server/status/rotations.ts';
 import { rowOf } from '../../state/capabilities/table.ts';
-import { planRotation } from './plan-rotation.ts';
 
 const key = 'app/a';
 const HOUR = 3_600_000;
@@ -157,7 +156,20 @@ describe('a rotation with changes', () => {
     broker.keys.token.setState('ready');
     await broker.pass(HOUR);
     expect(inUse()).toMatchObject({ version: 2, verify: 'never' });
-    expect(await rollbackObstacles()).toEqual([]);
+    expect([await rollbackObstacles(), broker.keys.store.firstUseTables()]).toEqual([[], []]);
+  });
+
+  it('stores none once its plan is cancelled, and the plan accepts no version without them', async () => {
+    broker.keys.token.setState('down');
+    const { plan } = (await change('StartRotationPlan', { verify: 'never' })) as { plan: string };
+    await admin('CancelRotationPlan', { plan });
+    expect(broker.keys.store.firstUseTables()).toEqual([]);
+    broker.keys.token.setState('ready');
+    await rotate();
+    await broker.start();
+    expect(JSON.stringify(await admin('ListRotationPlans', { plan }))).toContain(
+      'not in the verify mode never',
+    );
   });
 
   it('does not inherit weaker checks from a version that was discarded', async () => {
@@ -215,14 +227,6 @@ describe('a rotation with changes', () => {
     await expect(change('RotateKey', { algorithms: ['RS256', 'PS256'] })).rejects.toThrow(
       'PS256 is not among',
     );
-  });
-
-  it('is refused while a member could not apply them', () => {
-    const peer = { origin: 'old', isLive: true, hasStopped: false, reports: { features: [] } };
-    const options = { ...broker.keys, terms: () => undefined, cluster: { peers: () => [peer] } };
-    const plan = (changes: object) => planRotation({ key, by: '', reason: '', changes }, 0, options as never);
-    expect(() => plan({ modulusBits: 3072 })).toThrow('upgrade and start old');
-    expect(plan({ algorithm: 'ES384' }).algorithm).toBe('ES384');
   });
 });
 

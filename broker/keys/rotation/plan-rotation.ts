@@ -6,10 +6,7 @@ import { isLogKeyName, isRenewalCaName } from '../../../policy/names/key-name.ts
 import { defaultMs } from '../../../policy/schema/defaults.ts';
 import { lastmile } from '../../common/command-hint.ts';
 import { Failure } from '../../common/errors/failure.ts';
-import { requireCapability } from '../../state/capabilities/members.ts';
-import type { Cluster } from '../../state/cluster/cluster.ts';
-import { encodeKeyChanges, isBeyondAlgorithm, type KeyChanges } from '../../state/encodings/key-changes.ts';
-import type { RotationRow } from '../../state/tables/rotation-rows.ts';
+import { type KeyChanges, plannedChanges, type RotationRow } from '../../state/tables/rotation-rows.ts';
 import type { KeyCatalog } from '../key-catalog.ts';
 import { unsuspendedState } from '../key-state.ts';
 import { refusePoolKeyRotation } from '../new-key-request.ts';
@@ -45,12 +42,11 @@ export interface RotationRequest
 interface PlanOptions {
   readonly catalog: Pick<KeyCatalog, 'find' | 'versions' | 'logKey'>;
   readonly terms: (key: string) => KeyPolicy | undefined;
-  readonly cluster?: Pick<Cluster, 'peers' | 'obstacle'> | undefined;
 }
 
 /**
  * `before` is the superseded rotation, whose `keepMs` is the fallback. @throws Failure REQUEST_INVALID for an unknown
- * key, or an overlap shorter than verifiers may cache its keys; CONFLICT if a member could not apply the changes
+ * key, or an overlap shorter than verifiers may cache its keys
  */
 export function planRotation(
   request: RotationRequest,
@@ -59,8 +55,6 @@ export function planRotation(
   before?: RotationRow,
 ): RotationRow {
   const { key, by, reason, changes = {}, isUrgent = false } = request;
-  const algorithm = encodeKeyChanges(changes);
-  if (isBeyondAlgorithm(algorithm)) requireCapability(options.cluster, 'rotations with new settings');
   const { keepMs, waitLimitMs = WAIT_LIMIT_MS } = options.terms(key)?.rotation ?? {};
   // The certificates of the renewal CA's deactivated versions stay valid.
   const defaultKeepMs = isRenewalCaName(key, options.catalog.logKey) ? 0 : undefined;
@@ -68,7 +62,7 @@ export function planRotation(
     key,
     by,
     reason,
-    algorithm,
+    ...plannedChanges(changes),
     overruleWorkloads: request.overruleWorkloads,
     plan: '',
     version: 0,

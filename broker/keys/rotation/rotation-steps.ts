@@ -7,10 +7,9 @@ import type { VersionUse, VersionUses } from '../../audit/entry/version-use.ts';
 import { lastmile } from '../../common/command-hint.ts';
 import { isFutureDated, type ScheduleClock } from '../../common/schedule-clock.ts';
 import type { Cluster } from '../../state/cluster/cluster.ts';
-import { decodeKeyChanges, isBeyondAlgorithm } from '../../state/encodings/key-changes.ts';
 import type { Freezes } from '../../state/freezes.ts';
 import type { KeySetAgeStore } from '../../state/tables/key-set-age-rows.ts';
-import type { RotationRow } from '../../state/tables/rotation-rows.ts';
+import { changesOf, type RotationRow } from '../../state/tables/rotation-rows.ts';
 import { Blocked, type Blocker, clockBlocker, frozenBlocker, problemText } from '../blockers/blocker.ts';
 import type { SharedUses } from '../cluster/shared-uses.ts';
 import type { KeyConsumers } from '../consumers/key-consumers.ts';
@@ -96,10 +95,11 @@ export const ROTATION_STEPS: Record<
     // Only a wrong date records an expiry beyond the longest cache lifetime.
     const isMisdated = isFutureDated(cachedUntil - MAX_CACHE_MS, clock);
     const cachedMs = isMisdated ? (published?.maxAgeMs ?? 0) : Math.ceil(cachedUntil - since);
+    const { changes: _applied, ...rest } = row;
     return {
-      ...row,
+      ...rest,
       version: next.version,
-      algorithm: templateSelector(next, catalog) ?? decodeKeyChanges(row.algorithm).algorithm ?? '',
+      algorithm: templateSelector(next, catalog) ?? row.algorithm,
       step: 'activate',
       since,
       overlapMs: Math.max(row.overlapMs, cachedMs),
@@ -245,7 +245,7 @@ function templateSelector(next: KeyVersion, catalog: RotationStepOptions['catalo
 async function prepareNext(row: RotationRow, options: RotationStepOptions): Promise<KeyVersion> {
   const { catalog, administration } = options;
   const { key } = row;
-  const changes = decodeKeyChanges(row.algorithm);
+  const changes = changesOf(row);
   const spread = options.terms(key)?.rotation.spread;
   try {
     const { holders } = administration.checkNext(key, changes, { spread });
@@ -271,7 +271,7 @@ async function prepareNext(row: RotationRow, options: RotationStepOptions): Prom
     const newest = newestOwn(catalog.versions(key));
     if (newest?.state !== 'pre-activation') throw error;
     // Its tokens may differ: `keys prepare --token` is the way around one that blocks the rotation.
-    const flaw = isBeyondAlgorithm(row.algorithm) ? unmetChange(newest, changes) : undefined;
+    const flaw = row.changes && unmetChange(newest, row.changes);
     if (flaw !== undefined) throw new Blocked(unsuitableBlocker(newest, flaw));
     return newest;
   }

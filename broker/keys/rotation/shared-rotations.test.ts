@@ -8,6 +8,7 @@ import { policyOf } from '../../../test/fakes/key-use/key-use-fixture.ts';
 import { expectAlarm } from '../../../test/fakes/monitoring/alarms.ts';
 import { rotationAlarms } from '../../server/status/rotations.ts';
 import { announceCapabilities } from '../../state/capabilities/members.ts';
+import { planRotation } from './plan-rotation.ts';
 
 const HOUR = 3_600_000;
 const asked = { key: 'k', by: 'alice', reason: 'old' };
@@ -45,6 +46,27 @@ const waits = (broker: KeysBroker, words: string) =>
 it("has the leader apply another member's changes, once it has announced that it can", async () => {
   const request = { ...asked, overlapMs: HOUR, changes: { verify: 'sampled' } };
   await expect(b.rotations.begin(request)).rejects.toThrow('upgrade and start a');
+  const [plan, keys] = [
+    {
+      id: 'p',
+      selectors: [],
+      startedAt: 0,
+      deadline: 0,
+      atMost: 0,
+      algorithm: '',
+      isPaused: false,
+      ...asked,
+    },
+    [
+      {
+        key: 'k',
+        version: 1,
+        place: 0,
+        rotation: planRotation(request, 0, { ...b, terms: () => undefined }),
+      },
+    ],
+  ];
+  await expect(b.plans.add(plan, keys)).rejects.toThrow('upgrade and start a');
   announceCapabilities(a.cluster);
   a.cluster.announce();
   await once(b, () => b.cluster.peers().some(({ reports }) => 'features' in reports));

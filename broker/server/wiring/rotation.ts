@@ -7,6 +7,7 @@ import { distinctPublicKeys } from '../../keys/public-keys.ts';
 import { RotationPlans, type RotationPlansOptions } from '../../keys/rotation/bulk/rotation-plans.ts';
 import { Rotations, type RotationsOptions } from '../../keys/rotation/key-rotation.ts';
 import { AUTOMATIC } from '../../keys/rotation/plan-rotation.ts';
+import { RecordStore } from '../../state/records/record-store.ts';
 import type { StateStore } from '../../state/sqlite/database.ts';
 import { portOf } from '../../state/sqlite/port.ts';
 import { KeySetAgeRows } from '../../state/tables/key-set-age-rows.ts';
@@ -75,6 +76,7 @@ export async function openRotationComponents({
   const plans: RotationPlans = await RotationPlans.open({
     ...common,
     store: portOf(PlanRows, store),
+    records: new RecordStore(store),
     rotations: () => rotations,
     // A version is an issuer if a successor without a certificate would be rejected.
     isIssuer: (version) =>

@@ -5,7 +5,6 @@
 
 import { quorumsOf } from '../../../policy/decide/rule-quorum.ts';
 import type { LoadedPolicy } from '../../../policy/load/load.ts';
-import { isBeyondAlgorithm } from '../encodings/key-changes.ts';
 import type { CapabilityWithTable } from '../sqlite/first-use-tables.ts';
 import { CountHistoryRows } from '../tables/count-history.ts';
 import { isSuspendedDeactivated } from '../tables/key-rows.ts';
@@ -108,7 +107,7 @@ const TABLE = {
       uses: ({ store }) =>
         new RotationRows(store)
           .all()
-          .filter(({ algorithm }) => isBeyondAlgorithm(algorithm))
+          .filter(({ changes }) => changes !== undefined)
           .map(
             ({ key }) =>
               `cannot give the next version of ${key} its new settings: wait until that version exists, or end the rotation`,

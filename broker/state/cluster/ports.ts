@@ -97,6 +97,12 @@ interface SharedPort {
   readonly methods: Readonly<Record<string, Declaration>>;
   /** The table that its writes create. They are refused until every member has announced the table's capability. */
   readonly firstUseTable?: FirstUseTable;
+  /** Set if only some writes create that table. */
+  readonly createsTable?: (parameters: readonly unknown[]) => boolean;
+}
+
+function hasChanges(rotation: unknown): boolean {
+  return Reflect.get(Object(rotation), 'changes') !== undefined;
 }
 
 function port<T extends object>(Rows: RowsClass<T>, methods: NoInfer<Declarations<T>>): SharedPort {
@@ -242,12 +248,16 @@ export const SHARED_PORTS: Readonly<Record<string, SharedPort>> = {
   members: port(MemberRows, { all: 'local', changedAt: 'local', change: ['change', 'proceeds'] }),
   minDecrypt: port(MinDecryptRows, { all: 'local', of: 'local', change: ['change', 'proceeds'] }),
   pins: port(PinRows, { all: 'local', put: 'local' }),
-  plans: port(PlanRows, {
-    all: 'local',
-    add: ['change', 'proceeds'],
-    pause: ['change', 'proceeds'],
-    cancel: ['change', 'proceeds'],
-  }),
+  plans: {
+    ...port(PlanRows, {
+      all: 'local',
+      add: ['change', 'proceeds'],
+      pause: ['change', 'proceeds'],
+      cancel: ['change', 'proceeds'],
+    }),
+    firstUseTable: 'rotation_change',
+    createsTable: ([, keys]) => Array.isArray(keys) && keys.some(({ rotation }) => hasChanges(rotation)),
+  },
   policy: port(ActivationRows, {
     number: 'local',
     freshNumber: 'fresh',
@@ -301,12 +311,16 @@ export const SHARED_PORTS: Readonly<Record<string, SharedPort>> = {
     remove: ['spend', 'proceeds'],
     prune: ['spend', 'proceeds'],
   }),
-  rotations: port(RotationRows, {
-    all: 'local',
-    begin: ['change', 'proceeds'],
-    change: ['change', 'proceeds'],
-    end: ['change', 'proceeds'],
-  }),
+  rotations: {
+    ...port(RotationRows, {
+      all: 'local',
+      begin: ['change', 'proceeds'],
+      change: ['change', 'proceeds'],
+      end: ['change', 'proceeds'],
+    }),
+    firstUseTable: 'rotation_change',
+    createsTable: ([row]) => hasChanges(row),
+  },
   serials: port(SerialRows, {
     turn: 'local',
     isDrained: 'local',

@@ -6,6 +6,7 @@
 import { hash } from 'node:crypto';
 import type { StateStore } from '../sqlite/database.ts';
 import { type BearerRow, latestBindings } from '../tables/bearer-rows.ts';
+import type { KeyChanges } from '../tables/rotation-rows.ts';
 import type { Namespace, WriteMode } from './namespace.ts';
 
 const digestOf = (text: string): string => hash('sha256', text, 'base64url');
@@ -241,6 +242,27 @@ export const RESTORE_RELEASES = restoreRecords<
   'claim'
 >('restore-release', 'claim', ({ key, version }) => `${key}#${version}`);
 
+interface PlanChanges {
+  readonly plan: string;
+  readonly changes: KeyChanges;
+}
+
+/** What a bulk plan changes about its keys, by which its progress is judged. Only a few plans change settings. */
+export const PLAN_CHANGES: Namespace<
+  Pick<PlanChanges, 'plan'>,
+  Pick<PlanChanges, 'changes'>,
+  never,
+  'insert'
+> = {
+  prefix: 'plan-changes',
+  write: 'insert',
+  lifetime: 'permanent',
+  path: ({ plan }) => [plan],
+  scope: () => [],
+  encode: ({ changes }) => ({ holder: JSON.stringify(changes) }),
+  decode: ({ holder }) => ({ changes: JSON.parse(holder) as KeyChanges }),
+};
+
 export const NAMESPACES = [
   ...Object.values(RUN_ACTORS),
   ...Object.values(WAITING_JOBS),
@@ -249,6 +271,7 @@ export const NAMESPACES = [
   OBJECT_CLAIMS,
   RECORD_LOSSES,
   TYPED_KEYS,
+  PLAN_CHANGES,
   RESTORES,
   RESTORE_SURVEYS,
   RESTORE_HOLDS,

@@ -27,6 +27,10 @@ export const FIRST_USE_TABLES = {
     capability: 'restore holds',
     sql: 'CREATE TABLE key_held (key TEXT NOT NULL PRIMARY KEY) STRICT;',
   },
+  rotation_change: {
+    capability: 'rotations with new settings',
+    sql: 'CREATE TABLE rotation_change (key TEXT NOT NULL PRIMARY KEY, changes TEXT NOT NULL) STRICT;',
+  },
 } as const;
 
 export type FirstUseTable = keyof typeof FIRST_USE_TABLES;

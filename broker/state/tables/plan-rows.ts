@@ -2,9 +2,10 @@
 
 import type { StateStore } from '../sqlite/database.ts';
 import type { Port } from '../sqlite/port.ts';
-import { type RotationRow, RotationRows } from './rotation-rows.ts';
+import { type PlannedChanges, type RotationRow, RotationRows } from './rotation-rows.ts';
 
-export interface PlanTerms {
+/** `RotationPlans` keeps its `changes` in a record, which outlasts the rotations without preventing a rollback. */
+export interface PlanTerms extends PlannedChanges {
   readonly id: string;
   /** The operator's selectors, sorted. */
   readonly selectors: readonly string[];
@@ -14,8 +15,6 @@ export interface PlanTerms {
   readonly deadline: number;
   /** The maximum number of keys that may have a new version awaiting activation at once. 0 means unlimited. */
   readonly atMost: number;
-  /** What the keys' new versions have differently, from `encodeKeyChanges`. */
-  readonly algorithm: string;
   readonly isPaused: boolean;
   readonly by: string;
   readonly reason: string;
@@ -97,6 +96,13 @@ export class PlanRows {
 
   /** Ends all rotations of the plan at their current step. @returns how many were ended */
   cancel(id: string): number {
-    return Number(this.#store.sql('DELETE FROM rotation WHERE plan = ?').run(id).changes);
+    return this.#store.transaction(() => {
+      const ended = Number(this.#store.sql('DELETE FROM rotation WHERE plan = ?').run(id).changes);
+      if (!this.#store.hasTable('rotation_change')) return ended;
+      this.#store.changeTable('rotation_change', () =>
+        this.#store.sql('DELETE FROM rotation_change WHERE key NOT IN (SELECT key FROM rotation)').run(),
+      );
+      return ended;
+    });
   }
 }

@@ -4,7 +4,37 @@ import { decodeTokenColumn, encodeRotation } from '../encodings/rotation-confirm
 import type { StateStore } from '../sqlite/database.ts';
 import type { Port } from '../sqlite/port.ts';
 
-export interface RotationRow {
+/** The settings that a key's next version has differently. An absent one stays as it is. */
+export interface KeyChanges {
+  /** Switches to this algorithm unless the key has it already, even among others. */
+  readonly algorithm?: string;
+  /** Exactly these, by their canonical names. */
+  readonly algorithms?: readonly string[];
+  /** Token names. */
+  readonly tokens?: readonly string[];
+  readonly modulusBits?: number;
+  readonly verify?: string;
+  readonly rawSigning?: boolean;
+}
+
+/** The part of a rotation or plan that says what its new versions have differently. */
+export interface PlannedChanges {
+  /** The new version's algorithm. Empty if it is unchanged, or if `changes` is set. */
+  readonly algorithm: string;
+  /** Set if more changes than one algorithm, which not every release can apply. A rotation drops it with its first step. */
+  readonly changes?: KeyChanges | undefined;
+}
+
+export function plannedChanges(changes: KeyChanges): PlannedChanges {
+  const { algorithm = '', ...others } = changes;
+  return Object.keys(others).length === 0 ? { algorithm } : { algorithm: '', changes };
+}
+
+export function changesOf({ algorithm, changes }: PlannedChanges): KeyChanges {
+  return changes ?? (algorithm === '' ? {} : { algorithm });
+}
+
+export interface RotationRow extends PlannedChanges {
   readonly key: string;
   /** The new version, or 0 until it is created. */
   readonly version: number;
@@ -22,8 +52,6 @@ export interface RotationRow {
   /** The operator's SPIFFE ID, or `lastmile` if the policy triggered the rotation. */
   readonly by: string;
   readonly reason: string;
-  /** What the new version has differently, from `encodeKeyChanges`. Once it exists, only its algorithm. */
-  readonly algorithm: string;
   /** Switches to `algorithm` even if workloads have not declared support for it. */
   readonly overruleWorkloads?: true | undefined;
   /** The id of its bulk plan, or empty. */
@@ -106,6 +134,7 @@ export class RotationRows {
     })[];
     return rows.map(({ paused, overrules, keepMs, waitMs, token, ...row }) => ({
       ...row,
+      ...this.#changesField(row.key),
       ...decodeTokenColumn(token),
       keepMs: keepMs ?? undefined,
       waitMs: waitMs ?? undefined,
@@ -116,22 +145,17 @@ export class RotationRows {
 
   /** Returns false if the key is already rotating. Replaces a rotation for which `isSupersedable` is true. */
   begin(row: RotationRow): boolean {
-    const { changes } = this.#store
-      .sql(
-        `INSERT INTO rotation (key, ${COLUMNS}) VALUES (:key, ${VALUES})
-         ON CONFLICT DO UPDATE SET (${COLUMNS}) = (${VALUES}) WHERE step = 'deactivate' AND paused = 0`,
-      )
-      .run(valuesOf(row));
-    return changes === 1;
+    return this.#write(
+      `INSERT INTO rotation (key, ${COLUMNS}) VALUES (:key, ${VALUES})
+       ON CONFLICT DO UPDATE SET (${COLUMNS}) = (${VALUES}) WHERE step = 'deactivate' AND paused = 0`,
+      row,
+    );
   }
 
   /** Returns false if the rotation has ended, or no longer equals `before`. */
   change(row: RotationRow, before?: RotationRow): boolean {
     if (!this.#isUnchanged(before)) return false;
-    return (
-      this.#store.sql(`UPDATE rotation SET (${COLUMNS}) = (${VALUES}) WHERE key = :key`).run(valuesOf(row))
-        .changes === 1
-    );
+    return this.#write(`UPDATE rotation SET (${COLUMNS}) = (${VALUES}) WHERE key = :key`, row);
   }
 
   /** Returns false if version `inactive` has been activated, or the row no longer equals `before`. */
@@ -140,8 +164,33 @@ export class RotationRows {
       "SELECT 1 FROM key_version WHERE name = ? AND version = ? AND state = 'active'",
     );
     if (!this.#isUnchanged(before) || active.get(key, inactive) !== undefined) return false;
-    this.#store.sql('DELETE FROM rotation WHERE key = ?').run(key);
+    this.#store.transaction(() => {
+      this.#store.sql('DELETE FROM rotation WHERE key = ?').run(key);
+      this.#putChanges(key, undefined);
+    });
     return true;
+  }
+
+  #write(statement: string, row: RotationRow): boolean {
+    return this.#store.transaction(() => {
+      if (this.#store.sql(statement).run(valuesOf(row)).changes !== 1) return false;
+      this.#putChanges(row.key, row.changes);
+      return true;
+    });
+  }
+
+  #changesField(key: string): Pick<RotationRow, 'changes'> {
+    if (!this.#store.hasTable('rotation_change')) return {};
+    const row = this.#store.sql('SELECT changes FROM rotation_change WHERE key = ?').get(key);
+    return row === undefined ? {} : { changes: JSON.parse(String(row['changes'])) as KeyChanges };
+  }
+
+  #putChanges(key: string, changes: KeyChanges | undefined): void {
+    if (changes === undefined && !this.#store.hasTable('rotation_change')) return;
+    this.#store.changeTable('rotation_change', () => {
+      if (changes === undefined) this.#store.sql('DELETE FROM rotation_change WHERE key = ?').run(key);
+      else this.#store.sql('REPLACE INTO rotation_change VALUES (?, ?)').run(key, JSON.stringify(changes));
+    });
   }
 
   #isUnchanged(before: RotationRow | undefined): boolean {

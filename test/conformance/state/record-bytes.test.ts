@@ -13,6 +13,8 @@ import { Successors } from '../../../broker/keyuse/renewal/successors.ts';
 import { BearerReplay } from '../../../broker/server/recovery/bearer-tokens.ts';
 import { encodeCall } from '../../../broker/state/cluster/call.ts';
 import { nameOfPort } from '../../../broker/state/cluster/ports.ts';
+import { PLAN_CHANGES } from '../../../broker/state/records/namespaces.ts';
+import { RecordStore } from '../../../broker/state/records/record-store.ts';
 import { StateStore } from '../../../broker/state/sqlite/database.ts';
 import { BearerRows } from '../../../broker/state/tables/bearer-rows.ts';
 
@@ -171,4 +173,9 @@ test('typed keys', async () => {
     rows
     typed/team/ca | 0 | team/ca |  | 0 | 9007199254740991"
   `);
+});
+
+test("a plan's changes", async () => {
+  await new RecordStore(store).insert(PLAN_CHANGES, { plan: '0a', changes: { modulusBits: 3072 } });
+  expect(written()).toContain('plan-changes/0a | 0 | {"modulusBits":3072} |  | 0 | 9007199254740991');
 });

@@ -29,6 +29,17 @@ export function describeRotationStore(name: string, make: () => RotationStore): 
       store = make();
     });
 
+    it('keeps the changes of a rotation until it drops them or ends', async () => {
+      const changed = (key: string) => row(key, { changes: { modulusBits: 3072, tokens: ['b'] } });
+      for (const key of ['a', 'b']) await store.begin(changed(key));
+      expect(await store.begin(row('a'))).toBe(false);
+      expect(await store.all()).toEqual([changed('a'), changed('b')]);
+      await store.change(row('a'));
+      await store.end('b');
+      await store.begin(row('b'));
+      expect(await store.all()).toEqual([row('a'), row('b')]);
+    });
+
     it('stores, updates and removes rotations by key', async () => {
       for (const one of [row('b', { keepMs: 5, waitMs: 6 }), row('a')])
         expect(await store.begin(one)).toBe(true);

@@ -140,6 +140,10 @@ export const STATE_TABLES: Readonly<Record<string, Readonly<Record<string, Colum
     scheduled_at: held('destructions'),
     leaf: held('destructions'),
   },
+  rotation_change: {
+    key,
+    changes: harmless('lasts only as long as its rotation, and was authorised with it'),
+  },
   renewal_dismissal: {
     workload: key,
     first_key: key,

@@ -20,7 +20,7 @@ import { soleToken } from '../../../keys/tokens-for-key.ts';
 import type { TypedKeys } from '../../../keys/typed-keys.ts';
 import type { RotateKeyRequest__Output } from '../../../proto/gen/lastmile/v1/RotateKeyRequest.ts';
 import { WITH_KEY_CHANGES } from '../../../proto/methods.ts';
-import type { KeyChanges } from '../../../state/encodings/key-changes.ts';
+import type { KeyChanges } from '../../../state/tables/rotation-rows.ts';
 import { operatorOf, type Permission, truncateForAudit } from '../operator-methods.ts';
 
 interface Vouching {

@@ -8,7 +8,7 @@ import { type LossSources, tokenLossImpact } from '../../../keys/tokens/token-lo
 import type { PlannedKeys } from '../../../proto/gen/lastmile/v1/PlannedKeys.ts';
 import type { RotationForecast } from '../../../proto/gen/lastmile/v1/RotationForecast.ts';
 import type { RotationPlan } from '../../../proto/gen/lastmile/v1/RotationPlan.ts';
-import { decodeKeyChanges } from '../../../state/encodings/key-changes.ts';
+import { changesOf } from '../../../state/tables/rotation-rows.ts';
 
 export function describeForecast(
   {
@@ -20,7 +20,7 @@ export function describeForecast(
 ): RotationForecast {
   const taken = keys.flatMap(({ version, rotation }) => {
     if (rotation === undefined) return [];
-    const { spec } = nextKey(version, decodeKeyChanges(rotation.algorithm));
+    const { spec } = nextKey(version, changesOf(rotation));
     const measured = generationTime({ ...version, spec });
     return {
       id: `${version.name}@${version.version}`,

@@ -11,7 +11,7 @@ import type { ForecastQuery, KeyForecast } from '../../../keys/rotation/bulk/for
 import type { RotationPlans } from '../../../keys/rotation/bulk/rotation-plans.ts';
 import { Selection } from '../../../keys/rotation/bulk/selectors.ts';
 import type { RotationPlanSettings__Output } from '../../../proto/gen/lastmile/v1/RotationPlanSettings.ts';
-import { encodeKeyChanges } from '../../../state/encodings/key-changes.ts';
+import { type KeyChanges, plannedChanges } from '../../../state/tables/rotation-rows.ts';
 import { withCallSignal } from '../../wire/call-signal.ts';
 import type { OperatorClock } from '../clock-service.ts';
 import { type OperatorMethods, operatorOf, requireReason, truncateForAudit } from '../operator-methods.ts';
@@ -68,7 +68,7 @@ export function servePlans({ serve, change, position }: OperatorMethods, service
       startedAt: clock.now(),
       deadline,
       atMost,
-      algorithm: onlyAlgorithm(requested) ?? encodeKeyChanges(requested),
+      ...plannedChanges(shortest(requested)),
       isPaused: false,
     };
     const policy = services.policy();
@@ -186,15 +186,19 @@ function parseSettings(
       };
     },
   };
-  const algorithm = onlyAlgorithm(requested);
   const vouching = { verifiersChecked: truncateForAudit(verifiersChecked), overruleWorkloads };
   const wanted = {
     ...times,
     noWait,
-    ...(algorithm === undefined ? requested : { algorithm }),
+    ...shortest(requested),
     ...(requested.algorithms !== undefined && vouching),
   };
   return { question: query, settings, deadline, wanted, requested };
+}
+
+function shortest(requested: KeyChanges): KeyChanges {
+  const algorithm = onlyAlgorithm(requested);
+  return algorithm === undefined ? requested : { algorithm };
 }
 
 function rulesOf(key: string, policy: PolicySet): readonly string[] {

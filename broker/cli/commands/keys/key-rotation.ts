@@ -35,7 +35,6 @@ export function addKeyRotation(keys: Command, context: CliContext): void {
     examples: [
       "lastmile keys rotate payments/jwt --reason 'a year old' --keep 7d",
       "lastmile keys rotate payments/jwt --algorithm ES384 --verifiers-checked 'the bank has said so' --reason 'longer keys'",
-      "lastmile keys rotate release/packages --modulus-bits 3072 --reason 'longer keys'",
     ],
     notes: INHERITED,
     connection: CONTROL,

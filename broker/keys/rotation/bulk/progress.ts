@@ -2,8 +2,8 @@
 
 import { type Alarm, alarm } from '../../../common/alarms/alarm.ts';
 import { commandName, lastmileLine } from '../../../common/command-hint.ts';
-import { decodeKeyChanges } from '../../../state/encodings/key-changes.ts';
 import type { PlanKey, PlanRow, PlanTerms } from '../../../state/tables/plan-rows.ts';
+import { changesOf } from '../../../state/tables/rotation-rows.ts';
 import { type Blocker, problemText } from '../../blockers/blocker.ts';
 import { blockerAlarms } from '../../blockers/blocker-alarms.ts';
 import { tokensOfVersion } from '../../replicas.ts';
@@ -41,7 +41,7 @@ export function progressOf(
   { catalog, keys: tokens, rotations, clock }: PlanSources,
 ): Progress {
   const isAffected = affectedToken(plan.selectors);
-  const changes = decodeKeyChanges(plan.algorithm);
+  const changes = changesOf(plan);
   const keys = plan.keys.map((one): KeyProgress => {
     const rotation = rotations().of(one.key);
     if (rotation?.plan !== plan.id || rotation.step === 'deactivate') {

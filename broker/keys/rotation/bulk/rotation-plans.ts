@@ -9,6 +9,8 @@ import { Failure } from '../../../common/errors/failure.ts';
 import { SerialWork } from '../../../common/serial-work.ts';
 import type { Log } from '../../../common/telemetry/log.ts';
 import type { Cluster } from '../../../state/cluster/cluster.ts';
+import { PLAN_CHANGES } from '../../../state/records/namespaces.ts';
+import type { RecordStore } from '../../../state/records/record-store.ts';
 import { RestrictionWrites } from '../../../state/restriction-writes.ts';
 import {
   type PlanKey,
@@ -28,6 +30,7 @@ import { type PlanSources, rotationBlocker } from './sources.ts';
 
 export interface RotationPlansOptions extends PlanSources {
   readonly store: PlanStore;
+  readonly records: Pick<RecordStore, 'get' | 'insert'>;
   /** Every broker checks what blocks each key, but only the leader starts rotations. */
   readonly cluster: Cluster | undefined;
   /** The time of the last restore, in Unix milliseconds. */
@@ -129,8 +132,10 @@ export class RotationPlans {
       rotation: { ...one.rotation, plan: plan.id, step: 'queued' },
     }));
     return this.#changeRotations(keys, async () => {
+      const { changes, ...terms } = plan;
+      if (changes !== undefined) await this.#options.records.insert(PLAN_CHANGES, { plan: plan.id, changes });
       recheck?.();
-      return this.#options.store.add(plan, queued);
+      return this.#options.store.add(terms, queued);
     });
   }
 
@@ -215,7 +220,9 @@ export class RotationPlans {
   /** Serialized, so that an older read never overwrites a newer one. */
   #reload(): Promise<void> {
     return this.#work.inTurn('store', async () => {
-      const stored = await this.#options.store.all();
+      const { store, records } = this.#options;
+      const rows = await store.all();
+      const stored = rows.map((plan) => ({ ...plan, ...records.get(PLAN_CHANGES, { plan: plan.id }) }));
       this.#plans = new Map(
         stored.map((plan) => [
           plan.id,

@@ -4,9 +4,8 @@ import type { KeyPolicy } from '../../../../policy/decision.ts';
 import type { LogReader } from '../../../audit/reader/log-reader.ts';
 import { lastmile } from '../../../common/command-hint.ts';
 import { Failure } from '../../../common/errors/failure.ts';
-import { decodeKeyChanges, type KeyChanges } from '../../../state/encodings/key-changes.ts';
 import type { Freezes } from '../../../state/freezes.ts';
-import type { RotationRow } from '../../../state/tables/rotation-rows.ts';
+import { changesOf, type KeyChanges, type RotationRow } from '../../../state/tables/rotation-rows.ts';
 import { type Blocker, blockerOf, frozenBlocker } from '../../blockers/blocker.ts';
 import type { KeyConsumers } from '../../consumers/key-consumers.ts';
 import type { KeyAdministration } from '../../key-administration.ts';
@@ -46,13 +45,14 @@ export function unsuitableReason(
 
 /** Returns why the next version cannot be created now, or would be affected too. Undefined if nothing blocks it. */
 export function rotationBlocker(
-  { key, algorithm }: Pick<RotationRow, 'key' | 'algorithm'>,
+  row: Pick<RotationRow, 'key' | 'algorithm' | 'changes'>,
   isAffected: ReturnType<typeof affectedToken>,
   history: FirmwareHistory,
   { catalog, administration, freezes, terms }: PlanSources,
 ): Blocker | undefined {
+  const { key } = row;
   const versions = catalog.versions(key);
-  const changes = decodeKeyChanges(algorithm);
+  const changes = changesOf(row);
   // A compromised version needs a successor. One that an operator suspended or deactivated does not.
   if (
     catalog.find(key, 0) === undefined &&

@@ -179,9 +179,10 @@ export class Member implements Cluster, ClusterRepair, ReplicatedCalls {
   }
 
   /** An older member would stop at the record that creates a table. Once the table exists, no such member can follow. */
-  #requireTableSupport({ port }: Call): void {
+  #requireTableSupport({ port, parameters }: Call): void {
     const table = SHARED_PORTS[port]?.firstUseTable;
     if (table === undefined) return;
+    if (SHARED_PORTS[port]?.createsTable?.(parameters) === false) return;
     if (this.#replica.store.hasTable(table)) return;
     const { capability } = FIRST_USE_TABLES[table];
     if (capability !== undefined) requireCapability(this, capability);
