@@ -42,7 +42,7 @@ class ForkTest(InstanceTest):
             return {"mac": b"approved"}
 
         self.fake.answers["Mac"] = mac
-        self.fake.answers["Verify"] = lambda *_: begun.wait() and {}
+        self.fake.answers["Verify"] = lambda *_: {"valid": begun.wait()}
         ran = self.run_program("during_a_wait")
         self.assertEqual((ran.returncode, ran.stdout, ran.stderr), (0, "[b'approved']\n", ""))
         first, second = self.fake.requests("Mac")

@@ -33,7 +33,7 @@ class SilentBrokerTest(InstanceTest):
             return {}
 
         self.fake.answers["Mac"] = mac
-        self.fake.answers["Verify"] = lambda *_: {"version": begun.wait()}
+        self.fake.answers["Verify"] = lambda *_: {"valid": True, "version": begun.wait()}
         self.fake.answers["VerifyMac"] = lambda *_: {"valid": all(ended.acquire(timeout=TIMEOUT) for _ in range(20))}
 
 
