@@ -57,8 +57,9 @@ export class KeySettingsReplay implements Replayer {
   replayEntry(entry: Entry): void {
     if (entry.kind !== 'method' || entry.key === undefined) return;
     const stage = stageOf(entry);
-    const { version, begun, token, durable, rolledBack } = entry.detail ?? {};
-    const state = stateIn(entry.detail ?? {});
+    const detail = entry.detail ?? {};
+    const { version, begun, token, durable, rolledBack } = detail;
+    const state = stateIn(detail);
     // A restriction that could not be stored ends without `settings`, so its first entry still counts.
     if ((stage === 'made' && durable !== 'no') || stage === 'not-made') this.#begun.delete(begun);
     else if (stage === 'begun' && typeof version === 'number') {
