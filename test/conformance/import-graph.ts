@@ -78,7 +78,6 @@ const CONFINED: Record<string, string[]> = {
     'broker/common/backoff.ts',
     'broker/common/command-hint.ts',
     'broker/common/text/',
-    'broker/common/fs/protected-files.ts',
     'broker/common/fs/standard-streams.ts',
     'broker/common/fs/unfinished-files.ts',
     'broker/common/http/send.ts',

@@ -1,8 +1,8 @@
 /** Refuses an output that cannot be written, or that would destroy a file, before the command sends anything. */
 
 import { resolve } from 'node:path';
+import { fileId, holdsPrivateKey } from '../../client/agent/core/protected-files.ts';
 import { CliError, EXIT } from '../../common/errors/cli-error.ts';
-import { fileId, holdsPrivateKey } from '../../common/fs/protected-files.ts';
 import { cannotWrite, probeFile, probeNewDirectory, systemError, targetId } from './output-target.ts';
 
 /**

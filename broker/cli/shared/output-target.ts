@@ -14,8 +14,8 @@ import {
   writeFileSync,
 } from 'node:fs';
 import { basename, dirname, join, resolve } from 'node:path';
+import { fileId } from '../../client/agent/core/protected-files.ts';
 import { CliError, EXIT } from '../../common/errors/cli-error.ts';
-import { fileId } from '../../common/fs/protected-files.ts';
 
 const STICKY = 0o1000;
 /** The kernel's limit. */

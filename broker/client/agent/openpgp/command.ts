@@ -2,8 +2,8 @@
 
 import { accessSync, constants, existsSync, statSync, writeFileSync } from 'node:fs';
 import { dirname, resolve } from 'node:path';
-import { fileId, holdsPrivateKey } from '../../../common/fs/protected-files.ts';
 import { describeLostOutput, printOutput } from '../../../common/fs/standard-streams.ts';
+import { fileId, holdsPrivateKey } from '../core/protected-files.ts';
 import type { Command } from '../core/service.ts';
 import { type Settings, UsageError } from '../core/settings.ts';
 import { certify, revoke } from './certificates.ts';
