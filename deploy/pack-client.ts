@@ -113,6 +113,8 @@ async function bundleSdk(agentFiles: readonly string[]): Promise<OutputChunk[]> 
     // Its decoders run code when they load, and the SDK uses none of them.
     treeshake: { moduleSideEffects: (id) => !id.includes(BUNDLED) },
     preserveEntrySignatures: 'allow-extension',
+    // Otherwise a pair of comments surrounds each module.
+    experimental: { attachDebugInfo: 'none' },
     logLevel: 'warn',
     write: false,
     output: {
