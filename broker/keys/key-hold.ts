@@ -39,7 +39,7 @@ export function holdFailure(version: HeldVersion): Failure | undefined {
   }
   return new Failure(
     'KEY_UNUSABLE',
-    `${version.name}@${version.version} is held: it was restored from a backup, and its tokens have a newer version, so it may have been compromised since; an operator must resume it or mark it compromised`,
+    `${version.name}@${version.version} is held: a restore found a newer version on its tokens, so it may have been compromised since the backup; an operator must resume it or mark it compromised`,
     { because: 'key-state', metadata: remedyMetadata(holdSteps(version)) },
   );
 }

@@ -162,6 +162,32 @@ describe('a restored key whose token has a newer version', () => {
     expect([await published(), holds.undecided()]).toEqual([2, []]);
   });
 
+  it('holds each adopted version that a still newer one replaced, until it is resumed', async () => {
+    for (const version of [2, 3]) place(`${KEY}#${version}`);
+    await restore();
+    await lifecycle.change('resume', KEY, 1);
+    for (const object of unknown.known(KEY)) {
+      const { request, replicas } = await planAdoption(fixture, [object], []);
+      await administration.adoptUnknown(request, replicas, 'deactivated');
+    }
+    await restart();
+    expect([await sign(), await published()]).toEqual(['ok', 2]);
+    const commands = commandsOf(await expectAlarm('key-versions-unknown', alarms()));
+    expect(commands).toContainEqual(['keys', 'resume', `${KEY}@2`, '--reason', 'advised']);
+    expect((await lifecycle.change('resume', KEY, 2)).state).toBe('deactivated');
+    await restart();
+    expect([await published(), alarms()]).toEqual([3, []]);
+  });
+
+  it('is held although the backup has only a deactivated version', async () => {
+    await fixture.catalog.restrict(fixture.catalog.find(KEY, 1), 'deactivated');
+    place(`${KEY}#2`);
+    await restore();
+    expect([await published(), holds.undecided()]).toMatchObject([0, [{ version: 1 }]]);
+    await lifecycle.change('resume', KEY, 1);
+    expect(await published()).toBe(1);
+  });
+
   it('stops the requests that wait for a token when the hold begins', async () => {
     const late = fixture.tokens[1];
     place(`${KEY}#2`, late);

@@ -27,7 +27,7 @@ import type { StateStore } from '../../state/sqlite/database.ts';
 import { portOf } from '../../state/sqlite/port.ts';
 import { BearerRows } from '../../state/tables/bearer-rows.ts';
 import { HeldKeyRows } from '../../state/tables/held-key-rows.ts';
-import { KeyRows } from '../../state/tables/key-rows.ts';
+import { KeyRows, type KeyVersionRow } from '../../state/tables/key-rows.ts';
 import type { KeyCatalog, KeyVersion } from '../key-catalog.ts';
 import { type Hold, isHoldable } from '../key-hold.ts';
 import { isInService, type KeyState } from '../key-state.ts';
@@ -56,7 +56,7 @@ export async function recordRestore(
   const keys = [...Map.groupBy(versions, ({ name }) => name)].map(([key, own]) => ({
     key,
     newest: Math.max(...own.map(({ version }) => version)),
-    inService: own.filter(({ state }) => isInService(state as KeyState)).map(({ version }) => version),
+    inService: versionsToDecide(own).map(({ version }) => version),
   }));
   const serials = versions.flatMap(({ objects }) => objects.map(({ tokenSerial }) => serialId(tokenSerial)));
   const records = new RecordStore(store);
@@ -65,6 +65,12 @@ export async function recordRestore(
     tokens: [...new Set([...tokens.map(({ name }) => nameId(name)), ...serials])],
     keys: keys.filter(({ inService }) => inService.length > 0),
   });
+}
+
+function versionsToDecide(versions: readonly KeyVersionRow[]): readonly KeyVersionRow[] {
+  const inService = versions.filter(({ state }) => isInService(state as KeyState));
+  if (inService.length > 0) return inService;
+  return versions.filter(({ state, purpose }) => needsHold({ state: state as KeyState, purpose })).slice(-1);
 }
 
 export class RestoreHolds implements Disposable {
@@ -135,13 +141,17 @@ export class RestoreHolds implements Disposable {
 
   /** Returns the versions that await an operator's decision. The key's older versions are released with them. */
   undecided(): readonly KeyVersion[] {
-    return [...this.#holds.values()].flatMap((hold) => this.#undecidedOf(hold, hold.restore));
+    return [...this.#holds.values()].flatMap((hold) => [
+      ...this.#undecidedOf(hold, hold.restore),
+      ...this.#options.catalog.versions(hold.key).filter((one) => this.#isReplacedAdoption(one, hold)),
+    ]);
   }
 
   /** Records that an operator has resumed the version. Durable when it resolves. @throws Failure STATE_UNAVAILABLE */
   async release({ name: key, version }: KeyVersion): Promise<void> {
-    const newest = this.#restoredKeys.get(key)?.newest ?? this.#holds.get(key)?.newest ?? 0;
-    if (version > newest) return;
+    const restored = this.#restoredKeys.get(key)?.newest ?? 0;
+    const onTokens = this.#holds.get(key)?.newestOnTokens ?? 0;
+    if (version > restored && version >= onTokens) return;
     await this.#records.claim(RESTORE_RELEASES, { restore: this.#restore, key, version });
     this.#releases.set(`${key}#${version}`, this.#restore);
     this.#options.catalog.reviewHolds(key);
@@ -179,6 +189,7 @@ export class RestoreHolds implements Disposable {
     if (!needsHold(version)) return undefined;
     const hold = this.#holds.get(name);
     if (hold !== undefined && this.#isCovered(version, hold, hold.restore, () => true)) return 'superseded';
+    if (hold !== undefined && this.#isReplacedAdoption(version, hold)) return 'superseded';
     const restored = this.#restoredKeys.get(name);
     if (restored === undefined || !this.#hasDueTokens) return undefined;
     const isWaiting = (one: KeyVersion): boolean => this.#isStarting || !this.#hasSurveyedToken(one);
@@ -196,6 +207,13 @@ export class RestoreHolds implements Disposable {
     if (this.#isReleased(version, restore)) return false;
     if (key.inService.includes(version.version)) return applies(version);
     return this.#undecidedOf(key, restore).some(applies);
+  }
+
+  /** A version that the backup lacks may have been compromised too, if a still newer one follows it. */
+  #isReplacedAdoption(version: KeyVersion, hold: RestoreHold): boolean {
+    if (version.provenance !== 'adopted' || !needsHold(version)) return false;
+    if (version.version <= hold.newest || version.version >= hold.newestOnTokens) return false;
+    return !this.#isReleased(version, hold.restore);
   }
 
   #undecidedOf({ key, inService }: RestoredKey, restore: number): KeyVersion[] {
@@ -238,7 +256,8 @@ export class RestoreHolds implements Disposable {
       const restored = this.#restoredKeys.get(key);
       if (holder !== token || restored === undefined || version <= restored.newest) continue;
       if (this.#holds.get(key)?.restore === this.#restore) continue;
-      this.#holds.set(key, { ...restored, restore: this.#restore });
+      const newestOnTokens = Math.max(...unknown.known(key).map((one) => one.version));
+      this.#holds.set(key, { ...restored, newestOnTokens, restore: this.#restore });
       catalog.reviewHolds(key);
       log('warn', 'a restored key is held, because a token has a newer version', { key, token: token.name });
     }
@@ -293,7 +312,7 @@ export class RestoreHolds implements Disposable {
 }
 
 /** A deactivated encryption version only decrypts anyway. */
-function needsHold({ state, purpose }: KeyVersion): boolean {
+function needsHold({ state, purpose }: { readonly state: KeyState; readonly purpose: string }): boolean {
   return state === 'deactivated' ? purpose !== 'encrypt' : isHoldable(state);
 }
 

@@ -191,11 +191,13 @@ interface OfRestore {
 export interface RestoredKey {
   readonly key: string;
   readonly newest: number;
-  /** The versions that were active or awaited activation. */
+  /** The versions that were active or awaited activation, or else the newest deactivated one. */
   readonly inService: readonly number[];
 }
 
-export interface RestoreHold extends OfRestore, RestoredKey {}
+export interface RestoreHold extends OfRestore, RestoredKey {
+  readonly newestOnTokens: number;
+}
 
 interface Restore extends OfRestore {
   /** The names and serials of the tokens to survey. */
