@@ -82,9 +82,11 @@ export function stateAfter(
   return state === 'suspended' ? unsuspendedState({ state, stateMark }) : 'active';
 }
 
-function markAfter(transition: Transition, to: KeyState): StateMark | undefined {
+function markAfter(transition: Transition, from: KeyVersion, to: KeyState): StateMark | undefined {
   if (transition === 'roll-back') return 'rolled-back';
-  if (transition === 'resume' && to === 'active') return 'resumed';
+  if (transition !== 'resume') return undefined;
+  if (to === 'active') return 'resumed';
+  if (from.state === 'suspended' && from.stateMark === 'retired') return 'retired';
   return undefined;
 }
 
@@ -149,7 +151,7 @@ export class KeyLifecycle {
         continue;
       }
       const others = this.#catalog.versions(name).filter((one) => one.version === remaining);
-      const stateMark = markAfter(transition, to);
+      const stateMark = markAfter(transition, current, to);
       const changed = await this.#catalog.changeStates([current], to, others, step, { stateMark });
       if (changed !== undefined) return changed[0]!;
       if (step !== undefined) {

@@ -146,6 +146,16 @@ test('lost freezes return unless they were lifted, and lost unfreezes and resump
   expect([states(), absence?.dropped]).toEqual([['k suspended'], ['freezes.remove', 'keys.changeStates']]);
 });
 
+test('the lost suspension of a deactivated version returns, unless it was resumed', () => {
+  const suspend = (name: string) =>
+    callOf(KeyRows, 'restrict', name, 1, 'suspended-deactivated', '2026-01-01T00:00:00.000Z');
+  merge({
+    common: ['kept', 'lifted'].map((name) => callOf(KeyRows, 'insert', keyRow(name, 'deactivated'))),
+    lost: [suspend('kept'), suspend('lifted'), change('lifted', 'suspended-deactivated', 'deactivated')],
+  });
+  expect(states()).toEqual(['kept suspended', 'lifted deactivated']);
+});
+
 test('a lost cut-off returns beside a later one, and does not replace it', () => {
   const cutOff = (day: string) => ({
     ...freeze(`spiffe://example.org/api@2026-01-${day}T00:00:00.000Z`, day),

@@ -1,6 +1,7 @@
 /**
  * Encodes a key version's `stateMark` as the zone of its `state_since`, instead of `Z`. Stored rows and journal
- * records have this form. Every later change of state clears the mark. Only `deactivated` is stored in the state's name.
+ * records have this form. Every later change of state clears the mark, except that `retired` outlasts a suspension.
+ * Only `deactivated` is stored in the state's name.
  */
 
 /** How a version reached its state. Ask a predicate such as `isRolledBack`, which also checks the state. */
@@ -9,7 +10,6 @@ export type StateMark = 'rolled-back' | 'resumed' | 'retired' | 'deactivated';
 export interface StateTime {
   /** RFC 3339, or empty if unknown. */
   readonly stateSince: string;
-  /** Lasts until the next change of state. */
   readonly stateMark?: StateMark | undefined;
 }
 
@@ -27,12 +27,13 @@ const ZONES = {
 export const SUSPENDED_DEACTIVATED = 'suspended-deactivated';
 
 export function encodeState({ state, stateMark }: { state: string } & Pick<StateTime, 'stateMark'>): string {
-  return state === 'suspended' && stateMark === 'deactivated' ? SUSPENDED_DEACTIVATED : state;
+  if (state !== 'suspended') return state;
+  return stateMark === 'deactivated' || stateMark === 'retired' ? SUSPENDED_DEACTIVATED : state;
 }
 
 export function decodeState(stored: string, since: string): { readonly state: string } & StateTime {
   if (stored !== SUSPENDED_DEACTIVATED) return { state: stored, ...decodeStateTime(stored, since) };
-  return { state: 'suspended', stateSince: since, stateMark: 'deactivated' };
+  return { state: 'suspended', stateMark: 'deactivated', ...decodeStateTime(stored, since) };
 }
 
 /** Returns a string unchanged, so that a call from the journal stores what its sender encoded. */

@@ -235,7 +235,8 @@ export class KeyRows {
     const row = this.all(name).find((one) => one.version === version);
     if (row === undefined) return;
     this.#store.transaction(() => {
-      this.changeStates(name, [{ version, from: encodeState(row), to: stateAfterRestriction(row, to) }], at);
+      const change = { version, from: encodeState(row), to: stateAfterRestriction(row, to) };
+      this.changeStates(name, [change], restrictionStamp(row, change.to, at));
       if (to.startsWith('compromised')) this.putCompromised(name, version, at);
     });
   }
@@ -409,7 +410,14 @@ export function restrictedState(
   at: string,
 ): (MarkedState & StateTime) | undefined {
   const stored = stateAfterRestriction(row, wanted);
-  return stored === encodeState(row) ? undefined : { stateMark: undefined, ...decodeState(stored, at) };
+  if (stored === encodeState(row)) return undefined;
+  return { stateMark: undefined, ...decodeState(stored, restrictionStamp(row, stored, at)) };
+}
+
+/** A suspension keeps the mark of a retirement, so that resuming does not publish the version again. */
+function restrictionStamp(row: MarkedState, stored: string, at: string): string {
+  if (stored !== SUSPENDED_DEACTIVATED || !isRetired(row)) return at;
+  return encodeStateTime({ stateSince: at, stateMark: 'retired' });
 }
 
 /** Returns the name by which the store's calls identify the version's state. */
