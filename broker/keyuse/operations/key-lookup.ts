@@ -7,7 +7,7 @@ import { parsePoolKeyName } from '../../../policy/names/pool-key-name.ts';
 import type { Operation } from '../../../policy/operations.ts';
 import { denied, Failure } from '../../common/errors/failure.ts';
 import type { Caller } from '../../identity/caller.ts';
-import type { KeyVersion, PublishedKey } from '../../keys/key-catalog.ts';
+import { everyObject, type KeyCatalog, type KeyVersion, type PublishedKey } from '../../keys/key-catalog.ts';
 import { holdFailure } from '../../keys/key-hold.ts';
 import { newestOwn } from '../../keys/new-key-request.ts';
 import { acceptedJwks } from '../../keys/publication/key-set.ts';
@@ -129,8 +129,9 @@ export class KeyLookup {
     if (first === undefined) {
       throw new Refused(use, new Failure('REQUEST_INVALID', 'this key has no public key'));
     }
-    if (version.state === 'suspended' && request.passive !== true) {
-      const message = `${version.id} is suspended, so verifiers must not trust its public key`;
+    const distrust = distrustOf(version, catalog);
+    if (distrust !== undefined && request.passive !== true) {
+      const message = `${version.id} is ${distrust}, so verifiers must not trust its public key`;
       throw new Refused(use, new Failure('KEY_UNUSABLE', message));
     }
     const held = holdFailure(version);
@@ -212,6 +213,12 @@ export class KeyLookup {
     const { state, version, id, label } = found;
     return { name, state, version, id: Buffer.from(id, 'hex'), label: Buffer.from(label, 'hex') };
   }
+}
+
+/** A retired or destroyed version stays available, because its signatures remain genuine. */
+function distrustOf(version: KeyVersion, { compromised }: Pick<KeyCatalog, 'compromised'>) {
+  if (compromised.hasAny(everyObject(version))) return 'compromised';
+  return version.state === 'suspended' ? 'suspended' : undefined;
 }
 
 function keySetProblem(request: PublicKeyRequest): string | undefined {

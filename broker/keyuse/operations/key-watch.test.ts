@@ -46,6 +46,20 @@ describe('watching keys', () => {
     expect((await third).keys[1]!.versions[1]!.usedFrom).toBe('2030-01-02T03:04:05.000Z');
   });
 
+  it('exports the public key of a compromised version only to a passive caller, even once it is destroyed', async () => {
+    await fixture.create('app/k', 'ES256');
+    const ask = (passive: boolean) =>
+      fixture.keyUse.lookup.publicKey(callerOf(), callFor(), { key: 'app/k', version: 1, passive });
+    for (const state of ['compromised', 'destroyed']) {
+      await change('app/k', 1, state);
+      await expect(ask(false)).rejects.toMatchObject({
+        reason: 'KEY_UNUSABLE',
+        message: expect.stringContaining('is compromised'),
+      });
+      expect((await ask(true)).keys).toHaveLength(1);
+    }
+  });
+
   it('gives verifiers the public key of a suspended version in no form until it is resumed', async () => {
     await fixture.create('app/k', 'ES256');
     const { lookup } = fixture.keyUse;

@@ -100,7 +100,7 @@ export async function publicKeysOf(
   key: string,
   version: number,
 ): Promise<readonly KeyObject[]> {
-  const { jwk, otherJwks } = await client.getPublicKey({ key, version, all: true });
+  const { jwk, otherJwks } = await client.getPublicKey({ key, version, all: true, passive: true });
   return [jwk, ...otherJwks].map((one) => createPublicKey({ key: one, format: 'jwk' }));
 }
 

@@ -47,7 +47,8 @@ const isGood = async ({
   signature: Uint8Array;
   version: number;
 }): Promise<boolean> => {
-  const { pem } = await client.getPublicKey({ key: KEY, version });
+  // The version may have been compromised since it signed.
+  const { pem } = await client.getPublicKey({ key: KEY, version, passive: true });
   return verify('sha256', MESSAGE, { key: createPublicKey(pem), dsaEncoding: 'ieee-p1363' }, signature);
 };
 

@@ -2191,7 +2191,7 @@ func (x *GenerateRandomResponse) GetLog() *LogPosition {
 type GetPublicKeyRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Key   string                 `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`
-	// A suspended version is refused with KEY_UNUSABLE, unless `passive` is set.
+	// A suspended or compromised version is refused with KEY_UNUSABLE, unless `passive` is set.
 	Version uint32 `protobuf:"varint,2,opt,name=version,proto3" json:"version,omitempty"`
 	// Puts every public key in `pem` instead of only the first. If the tokens cannot replicate a key, each holds its own
 	// key pair and any of them may sign. `other_jwks` is filled in either case.
