@@ -27,7 +27,7 @@ import { fromRow, type KeyRestriction, keysNamedIn, withRestrictions } from './c
 import { CompromisedKeys } from './compromised-keys.ts';
 import { currentVersion } from './current-version.ts';
 import type { Hold } from './key-hold.ts';
-import { isCompromised, isInService, type KeyState, staysDeactivated } from './key-state.ts';
+import { isCompromised, isInService, type KeyState } from './key-state.ts';
 
 export type Verification = 'always' | 'sampled' | 'never';
 
@@ -364,7 +364,7 @@ export class KeyCatalog {
    */
   async restrict(current: KeyVersion, to: KeyState): Promise<KeyVersion> {
     const { name, version, id } = current;
-    const stored = to === 'suspended' && staysDeactivated(current) ? SUSPENDED_DEACTIVATED : to;
+    const stored = to === 'suspended' && current.state === 'deactivated' ? SUSPENDED_DEACTIVATED : to;
     if (stored === SUSPENDED_DEACTIVATED) {
       requireCapability(this.#cluster, 'suspension of deactivated versions');
     }

@@ -1,6 +1,6 @@
 /** Defines the key version states of NIST SP 800-57 part 1 revision 5, section 7, and what each state allows. */
 
-import { isRetired, isRolledBack, isSuspendedDeactivated, type StateTime } from '../state/tables/key-rows.ts';
+import { isRetired, isSuspendedDeactivated, type StateTime } from '../state/tables/key-rows.ts';
 
 export type KeyState =
   | 'pre-activation'
@@ -56,11 +56,6 @@ export function isPublished(version: MarkedState): boolean {
   if (version.state === 'suspended') return false;
   if (isRetired(version)) return false;
   return !isWithdrawn(version.state);
-}
-
-/** True if the version is deactivated, and no command makes it active again. */
-export function staysDeactivated(version: MarkedState): boolean {
-  return version.state === 'deactivated' && !isRolledBack(version);
 }
 
 /** Returns the version's state, or the one that its suspension interrupts. */

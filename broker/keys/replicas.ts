@@ -85,7 +85,8 @@ export function mayServe({ state }: Replica): boolean {
 
 /** Drains, token removals, warnings and alerts all ignore a version for which this is false. */
 export function needsToken(version: KeyVersion): boolean {
-  return isRolledBack(version) || stateNeedsToken(unsuspendedState(version), version.purpose);
+  const state = unsuspendedState(version);
+  return isRolledBack({ ...version, state }) || stateNeedsToken(state, version.purpose);
 }
 
 /** True if the version is permanently lost: no configured token has it, or the object there is a different key. */

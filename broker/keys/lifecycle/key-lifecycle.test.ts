@@ -76,32 +76,36 @@ describe('key version states', () => {
   });
 
   it.each([
-    ['deactivate', 'deactivated'],
-    ['roll-back', 'active'],
+    ['deactivate', undefined],
+    ['roll-back', 'rolled-back'],
   ] as const)(
-    'a version that is suspended after `%s` resumes as %s, also after a restart',
-    async (way, to) => {
+    'a version that is suspended after `%s` resumes as it was, also after a restart',
+    async (way, stateMark) => {
       for (const transition of [way, 'suspend'] as const) await lifecycle.change(transition, KEY, 1);
       expect(stateOf(1)).toBe('suspended');
       await fixture.catalog.reload();
       expect(stateOf(1)).toBe('suspended');
       await lifecycle.change('resume', KEY, 1);
       await fixture.catalog.reload();
-      expect(stateOf(1)).toBe(to);
+      expect(stateOf(1)).toBe('deactivated');
+      expect(fixture.catalog.find(KEY, 1).stateMark).toBe(stateMark);
     },
   );
 
-  it.each([false, true])('a retired version that is suspended resumes as retired (reload: %s)', async (reloads) => {
-    const { catalog } = fixture;
-    const deactivated = await lifecycle.change('deactivate', KEY, 1);
-    await catalog.changeStates([deactivated], 'deactivated', [], undefined, { stateMark: 'retired' });
-    await lifecycle.change('suspend', KEY, 1);
-    if (reloads) await catalog.reload();
-    expect(stateOf(1)).toBe('suspended');
-    await lifecycle.change('resume', KEY, 1);
-    await catalog.reload();
-    expect(catalog.find(KEY, 1)).toMatchObject({ state: 'deactivated', stateMark: 'retired' });
-  });
+  it.each([false, true])(
+    'a retired version that is suspended resumes as retired (reload: %s)',
+    async (reloads) => {
+      const { catalog } = fixture;
+      const deactivated = await lifecycle.change('deactivate', KEY, 1);
+      await catalog.changeStates([deactivated], 'deactivated', [], undefined, { stateMark: 'retired' });
+      await lifecycle.change('suspend', KEY, 1);
+      if (reloads) await catalog.reload();
+      expect(stateOf(1)).toBe('suspended');
+      await lifecycle.change('resume', KEY, 1);
+      await catalog.reload();
+      expect(catalog.find(KEY, 1)).toMatchObject({ state: 'deactivated', stateMark: 'retired' });
+    },
+  );
 
   it('a deactivated version that is suspended can be marked compromised', async () => {
     for (const way of ['deactivate', 'suspend', 'compromise'] as const) await lifecycle.change(way, KEY, 1);

@@ -86,8 +86,8 @@ function markAfter(transition: Transition, from: KeyVersion, to: KeyState): Stat
   if (transition === 'roll-back') return 'rolled-back';
   if (transition !== 'resume') return undefined;
   if (to === 'active') return 'resumed';
-  if (from.state === 'suspended' && from.stateMark === 'retired') return 'retired';
-  return undefined;
+  if (from.state !== 'suspended' || from.stateMark === 'deactivated') return undefined;
+  return from.stateMark;
 }
 
 /** Holds no state: the store picks the winner of concurrent changes. Only activation waits for a token's self-test. */

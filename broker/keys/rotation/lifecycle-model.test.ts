@@ -55,8 +55,8 @@ class Trial {
   states = ['active'];
   /** The versions that an operator confirmed or activated. */
   released = new Set([1]);
-  /** The versions that were suspended while they were deactivated. */
-  ended = new Set();
+  /** The state that each version's last suspension interrupted. */
+  interrupted = new Map();
   isUrgent = false;
   needs = '';
 
@@ -109,8 +109,8 @@ keys: [{ id: tls, keys: [${key}], rotation: { overlap: 1m, waitLimit: 2m, ${keep
       expect(error === '').toBe(state === 'active');
     if (error === '') {
       if (result) states[version - 1] = result;
-      if (command === 'suspend' && state === 'deactivated') this.ended.add(version);
-      if (command === 'resume' && this.ended.has(version)) states[version - 1] = 'deactivated';
+      if (command === 'suspend') this.interrupted.set(version, state);
+      if (command === 'resume' && state === 'suspended') states[version - 1] = this.interrupted.get(version);
       if (command === 'confirm' || command === 'activate') this.released.add(version);
       if (command.startsWith('rotate')) this.isUrgent = command !== 'rotate';
       if (command === 'compromise' && state === 'active' && !states.includes('active')) this.isUrgent = true;

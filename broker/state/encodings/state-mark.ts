@@ -1,6 +1,6 @@
 /**
  * Encodes a key version's `stateMark` as the zone of its `state_since`, instead of `Z`. Stored rows and journal
- * records have this form. Every later change of state clears the mark, except that `retired` outlasts a suspension.
+ * records have this form. Every later change of state clears the mark, except the suspension of a deactivated version.
  * Only `deactivated` is stored in the state's name.
  */
 
@@ -27,8 +27,7 @@ const ZONES = {
 export const SUSPENDED_DEACTIVATED = 'suspended-deactivated';
 
 export function encodeState({ state, stateMark }: { state: string } & Pick<StateTime, 'stateMark'>): string {
-  if (state !== 'suspended') return state;
-  return stateMark === 'deactivated' || stateMark === 'retired' ? SUSPENDED_DEACTIVATED : state;
+  return state === 'suspended' && stateMark !== undefined ? SUSPENDED_DEACTIVATED : state;
 }
 
 export function decodeState(stored: string, since: string): { readonly state: string } & StateTime {

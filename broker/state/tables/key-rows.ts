@@ -398,6 +398,7 @@ const RESTRICTED_STATES: Readonly<Record<string, Readonly<Record<string, string>
 
 /** Takes and returns stored states. The result never allows more than `row`, so a restriction is safe to apply late or twice. */
 function stateAfterRestriction(row: MarkedState, wanted: string): string {
+  // The previous release suspends a rolled-back version as if it were active.
   if (wanted === 'suspended' && isRolledBack(row)) return wanted;
   const stored = encodeState(row);
   return RESTRICTED_STATES[wanted]?.[stored] ?? stored;
@@ -414,10 +415,10 @@ export function restrictedState(
   return { stateMark: undefined, ...decodeState(stored, restrictionStamp(row, stored, at)) };
 }
 
-/** A suspension keeps the mark of a retirement, so that resuming does not publish the version again. */
-function restrictionStamp(row: MarkedState, stored: string, at: string): string {
-  if (stored !== SUSPENDED_DEACTIVATED || !isRetired(row)) return at;
-  return encodeStateTime({ stateSince: at, stateMark: 'retired' });
+/** A suspension keeps the mark of a retirement or a rollback, so that the version resumes as it was. */
+function restrictionStamp({ state, stateMark }: MarkedState, stored: string, at: string): string {
+  if (stored !== SUSPENDED_DEACTIVATED || state !== 'deactivated') return at;
+  return encodeStateTime({ stateSince: at, stateMark });
 }
 
 /** Returns the name by which the store's calls identify the version's state. */
@@ -437,7 +438,7 @@ export function isRolledBack({ state, stateMark }: MarkedState): boolean {
   return state === 'deactivated' && stateMark === 'rolled-back';
 }
 
-/** True if the version was suspended while it was deactivated, so that it never becomes active again. */
+/** True if the version was suspended while it was deactivated, so that it resumes as deactivated. */
 export function isSuspendedDeactivated(version: MarkedState): boolean {
   return encodeState(version) === SUSPENDED_DEACTIVATED;
 }

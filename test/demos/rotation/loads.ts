@@ -175,7 +175,9 @@ export class Loads {
     const { version, signature } = this.#answers.keep(SIGNING, 'sign', signed);
     let key = this.#publicKeys.get(version);
     if (key === undefined) {
-      key = this.#client.getPublicKey({ key: SIGNING, version, passive: true }).then(({ pem }) => createPublicKey(pem));
+      key = this.#client
+        .getPublicKey({ key: SIGNING, version, passive: true })
+        .then(({ pem }) => createPublicKey(pem));
       this.#publicKeys.set(version, key);
     }
     return isSignedBy(await key, MESSAGE, signature);

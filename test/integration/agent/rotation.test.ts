@@ -120,6 +120,8 @@ test('offers a rotated SSH key only after `keys confirm`, and follows its rollba
   await change('suspend r/login@2');
   expect([await ssh.list(), await ssh.signs(2)]).toEqual(['1', false]);
   await change('resume r/login@2');
+  expect((await ssh.list()).split(',')[0]).toBe('1');
+  await change('resume r/login@2');
   expect([await ssh.list(), await ssh.signs(2)]).toEqual(['2,1', true]);
 });
 

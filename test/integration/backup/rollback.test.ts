@@ -31,4 +31,17 @@ test('restoring an older backup preserves a later rotation rollback and a later 
   expect(await lastmile('keys show payments/jwt')).toContain('suspended');
   expect(await lastmile('keys rotation list')).not.toContain('payments/');
   await lastmile('keys resume payments/data@2 payments/jwt@2 --reason test');
+
+  // Resuming a suspension leaves a rolled-back version so, and a replay does not deactivate it permanently.
+  for (const command of [
+    'rotation roll-back payments/data',
+    'suspend payments/data@2',
+    'resume payments/data@2',
+  ])
+    await lastmile(`keys ${command} --reason test`);
+  await instance.end();
+  rmSync(join(directory, 'state'), { recursive: true });
+  await lastmile('restore before --reason test --keep-log');
+  instance = await instance.serveAgain();
+  expect(await lastmile('keys show payments/data')).toContain('deactivated (rolled back)');
 });

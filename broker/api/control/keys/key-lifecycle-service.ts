@@ -4,7 +4,6 @@ import { requiredApprovalRules } from '../../../../policy/decide/rule-quorum.ts'
 import { Failure } from '../../../common/errors/failure.ts';
 import type { KeyAdministration } from '../../../keys/key-administration.ts';
 import type { KeyVersion } from '../../../keys/key-catalog.ts';
-import { staysDeactivated } from '../../../keys/key-state.ts';
 import {
   type KeyLifecycle,
   stateAfter,
@@ -35,8 +34,10 @@ const TRANSITION_OF = {
 /** Returns what the change's first entry says of the new state, from which recovery completes a restriction. */
 function targetOf(way: Transition, before: KeyVersion | undefined) {
   if (before === undefined) return { state: TRANSITIONS[way].to };
-  const isDeactivated = way === 'suspend' && staysDeactivated(before);
-  return { state: stateAfter(way, before), ...(isDeactivated && { deactivated: true }) };
+  const state = stateAfter(way, before);
+  if (way === 'suspend' && before.state === 'deactivated') return { state, deactivated: true };
+  const isRolledBack = state === 'deactivated' && before.stateMark === 'rolled-back';
+  return isRolledBack ? { state, rolledBack: true } : { state };
 }
 
 export function serveKeyLifecycle(
