@@ -152,6 +152,21 @@ it.each([undefined, {}])(
   },
 );
 
+it('refuses a `version` for `seal`, unless it comes from a spread result', async () => {
+  const { client } = setUp();
+  const refusal = { reason: 'REQUEST_INVALID', message: expect.stringContaining('`version`') };
+  for (const plaintext of ['x', Buffer.from('x')]) {
+    await expect(client.seal({ key, plaintext, version: 1 })).rejects.toMatchObject(refusal);
+  }
+  expect(() => client.sealStream({ key, plaintext: Readable.from(['x']), version: 1 })).toThrow('`version`');
+  const request = { key, plaintext: 'x', version: undefined };
+  const sealed = await client.seal(request);
+  const results = [sealed, await client.open({ ...request, ...sealed }), { plaintext: 'x', version: 1, log: {} }];
+  for (const result of results) {
+    expect(text(await client.open({ key, ...(await client.seal({ ...request, ...result })) }))).toBe('x');
+  }
+});
+
 it('encodes the result of `rewrap` and each piece of a stream', async () => {
   const { client } = setUp();
   const pieces = await Array.fromAsync(client.sealStream({ key, plaintext: Readable.from(['x']) }));

@@ -72,6 +72,9 @@ export interface OpenStreamInput extends EnvelopeInput {
   readonly ciphertext: AsyncIterable<Uint8Array>;
 }
 
+/** The plaintexts that `open` has returned. Its result has no other field by which to recognize it in a request. */
+const openedPlaintexts = new WeakSet<object>();
+
 /** One call of `seal`, `open`, `rewrap` or a stream form. */
 export class EnvelopeCall {
   readonly #keys: DataKeys;
@@ -95,6 +98,7 @@ export class EnvelopeCall {
 
   async seal(input: SealInput): Promise<Sealed> {
     requireField(input, 'plaintext');
+    refuseVersion(input);
     const plaintext = Buffer.from(checkedBytes(input.plaintext, 'plaintext'));
     let dataKey: FetchedKey | undefined;
     try {
@@ -115,7 +119,9 @@ export class EnvelopeCall {
     const pieces: Buffer[] = [];
     try {
       for await (const piece of this.#opened(source)) pieces.push(piece);
-      return { plaintext: joinedBytes(pieces), version: this.#version };
+      const plaintext = joinedBytes(pieces);
+      openedPlaintexts.add(plaintext);
+      return { plaintext, version: this.#version };
     } finally {
       for (const piece of pieces) piece.fill(0);
     }
@@ -145,6 +151,7 @@ export class EnvelopeCall {
   }
 
   sealStream(input: SealStreamInput): AsyncGenerator<Bytes, void, undefined> {
+    refuseVersion(input);
     const source = streamSource(input.plaintext, 'plaintext');
     return this.#streamed(source, this.#sealed(source));
   }
@@ -204,6 +211,14 @@ export class EnvelopeCall {
       cause,
     });
   }
+}
+
+/** The check of unknown fields lets `version` pass beside `plaintext`, because the two may be a spread result. */
+function refuseVersion(input: SealInput | SealStreamInput): void {
+  if (Reflect.get(input, 'version') === undefined) return;
+  if ('log' in input || 'ciphertext' in input) return;
+  if (openedPlaintexts.has(Object(input.plaintext))) return;
+  throw invalidRequest('`seal` does not know the field `version`: it always uses the active key version');
 }
 
 function explain(error: EnvelopeError): string {
