@@ -2,7 +2,9 @@ import { hash } from 'node:crypto';
 import { afterAll, beforeEach, describe, expect, it } from 'vitest';
 import { CommandLine } from '../../../../test/fakes/commands/command-line.ts';
 import { refusal } from '../../../../test/fakes/network/fake-broker.ts';
+import { sealInMemory } from '../../../client/envelope/envelope.ts';
 import { ciphertextHeader, joinCiphertext } from '../../../keys/ciphertext.ts';
+import { RecordForms } from './record-forms.ts';
 
 const cli = await CommandLine.start();
 afterAll(() => cli.stop());
@@ -79,6 +81,7 @@ it.each([
   ['--encryption-context a', 'expected NAME=VALUE'],
   ['--raw', 'needs --key-version'],
   ['--key-version 1', 'need --raw'],
+  ['--allow-aes-envelope-v3', 'needs --new-data-key'],
 ])('rejects %s', async (flags, message) => {
   expect(await convert({}, flags)).toMatchObject({ code: 2, err: expect.stringContaining(message) });
 });
@@ -158,6 +161,13 @@ describe('a base64 record that does not show its form', () => {
     expect(printed((await run(rows(['A-AA']))).out)).toEqual(['-_v7']);
   });
 
+  it('pads the standard alphabet, unless another record is unpadded', async () => {
+    answer(1);
+    expect(printed((await run(rows(['A+AA', 'AAAA']))).out)).toEqual(['+/v7+w==', '+/v7+w==']);
+    expect(printed((await run(rows(['A+AA', 'AAA']))).out)).toEqual(['+/v7+w', '+/v7']);
+    expect(await run(rows(['AAA', 'AAA=', 'A+AA']))).toMatchObject({ code: 1 });
+  });
+
   it('fails if the result needs the padding, and then sends no more such records', async () => {
     const requests = answer(1);
     const { code, out, err } = await run(rows(Array(100).fill('A-AA')));
@@ -172,6 +182,27 @@ describe('a base64 record that does not show its form', () => {
     const { code, out } = await run(`${rows(['AAA='])}\n${nulls}${rows(['A-A='])}`);
     expect([code, printed(out)]).toEqual([1, ['-_s=']]);
   });
+
+  it('holds at most 64 MiB while it waits', async () => {
+    const stored = { bytes: { length: 16 << 20 }, form: { kind: 'base64', isPadded: true } };
+    let read = 0;
+    async function* records() {
+      while (read++ < 100) yield { stored };
+    }
+    await new RecordForms(undefined).complete(records()).next();
+    expect(read).toBe(4);
+  });
+});
+
+it('declares the wrapped key of an envelope as a data key, and no other ciphertext', async () => {
+  const none = Buffer.alloc(0);
+  const dataKey = { envelopeVersion: 4, plaintext: Buffer.alloc(32), wrapped: OWN };
+  const declared = [];
+  for (const stored of [Buffer.concat(sealInMemory(dataKey, none, none)), OWN]) {
+    await convert({ ciphertext: `\\x${hex(stored)}` });
+    declared.push(Boolean(cli.seen.dataKey));
+  }
+  expect(declared).toEqual([true, false]);
 });
 
 it('copies NULL without a request, even if the customer is NULL too', async () => {

@@ -13,6 +13,7 @@ import {
   rmSync,
   statSync,
   symlinkSync,
+  utimesSync,
   writeFileSync,
 } from 'node:fs';
 import { join } from 'node:path';
@@ -447,6 +448,20 @@ describe('re-encrypt --new-data-key', () => {
       expect((await replace('again --progress-file finished')).out).toMatch(/^1 re-encrypted/);
       expect(existsSync(shell.path('finished'))).toBe(false);
     }
+  });
+
+  it('skips nothing for the progress file of a run that was abandoned over a week ago', async () => {
+    await encrypt('app/box', 'abandoned', LARGE);
+    const line = 'abandoned --progress-file stale';
+    const resumeAfter = async (days: number) => {
+      const written = new Date(Date.now() - days * 86_400_000);
+      utimesSync(shell.path('stale'), written, written);
+      return (await interrupted(line)).out;
+    };
+    await interrupted(line);
+    expect(await resumeAfter(6)).toMatch(/^0 re-encrypted, 1 already/);
+    expect(await resumeAfter(8)).toMatch(/^1 re-encrypted/);
+    expect(await resumeAfter(0)).toMatch(/^0 re-encrypted, 1 already/);
   });
 
   it('without it, a refused data key keeps its file, and the command to run is printed once', async () => {

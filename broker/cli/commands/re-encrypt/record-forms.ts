@@ -67,11 +67,14 @@ export class RecordForms {
 
   #inferred(form: Form): Form {
     if (form.kind !== 'base64') return form;
-    return {
-      kind: 'base64',
-      alphabet: form.alphabet ?? onlyMember(this.#alphabets),
-      isPadded: form.isPadded ?? onlyMember(this.#paddings),
-    };
+    const alphabet = form.alphabet ?? onlyMember(this.#alphabets);
+    return { kind: 'base64', alphabet, isPadded: form.isPadded ?? this.#usualPadding(alphabet) };
+  }
+
+  /** Values of one length may never show it. Standard base64 is then padded, but base64url is common in both forms. */
+  #usualPadding(alphabet: Base64Form['alphabet']): boolean | undefined {
+    if (alphabet === 'base64' && this.#paddings.size === 0) return true;
+    return onlyMember(this.#paddings);
   }
 }
 
