@@ -161,7 +161,11 @@ it('refuses a `version` for `seal`, unless it comes from a spread result', async
   expect(() => client.sealStream({ key, plaintext: Readable.from(['x']), version: 1 })).toThrow('`version`');
   const request = { key, plaintext: 'x', version: undefined };
   const sealed = await client.seal(request);
-  const results = [sealed, await client.open({ ...request, ...sealed }), { plaintext: 'x', version: 1, log: {} }];
+  const results = [
+    sealed,
+    await client.open({ ...request, ...sealed }),
+    { plaintext: 'x', version: 1, log: {} },
+  ];
   for (const result of results) {
     expect(text(await client.open({ key, ...(await client.seal({ ...request, ...result })) }))).toBe('x');
   }

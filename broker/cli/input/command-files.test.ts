@@ -1,5 +1,6 @@
 import { execFileSync, spawnSync } from 'node:child_process';
 import { generateKeyPairSync } from 'node:crypto';
+import { once } from 'node:events';
 import {
   chmodSync,
   linkSync,
@@ -11,9 +12,11 @@ import {
   writeFileSync,
 } from 'node:fs';
 import { readFile } from 'node:fs/promises';
+import { createServer } from 'node:net';
 import { join } from 'node:path';
 import { afterAll, beforeEach, expect, it } from 'vitest';
 import { CommandLine } from '../../../test/fakes/commands/command-line.ts';
+import { typeIn } from '../../../test/fakes/commands/terminal.ts';
 import { buildProgram } from '../program.ts';
 import { isPathOption, outputRole, wordsOf } from './command-files.ts';
 
@@ -116,6 +119,23 @@ it.each([
   const before = readdirSync(cli.cwd);
   expect(await run(line)).toMatchObject({ code: 1, err: expect.stringContaining(message) });
   expect([cli.seen, readdirSync(cli.cwd)]).toEqual([undefined, before]);
+});
+
+it('sends nothing if the output is a socket', async () => {
+  await using server = createServer().listen(cli.path('socket'));
+  await once(server, 'listening');
+  const { code, err } = await run(`${SIGN} --out socket`);
+  expect([code, err, cli.seen]).toEqual([1, expect.stringContaining('ENXIO'), undefined]);
+});
+
+it('sends nothing if a bundle cannot be written under its default name', async () => {
+  const line = 'audit bundle --workload spiffe://example.org/api --from 1d --instance';
+  const { code, err } = await typeIn('/proc', [...line.split(' '), cli.path('.lastmile')]);
+  expect([code, err, cli.seen]).toEqual([
+    1,
+    expect.stringMatching(/cannot write `audit-.*bundle`/),
+    undefined,
+  ]);
 });
 
 it.each([

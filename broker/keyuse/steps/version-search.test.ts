@@ -219,6 +219,21 @@ describe('a key with many versions', () => {
       expect(decide.mock.calls.length).toBeLessThan(36);
     }
   });
+
+  it('ends the search at the deadline, without calling the signature invalid', async () => {
+    await fixture.create(KEY, 'ES256');
+    const old = await SIGNATURE.make();
+    await rotateTimes(2);
+    const call = callFor();
+    using now = vi.spyOn(performance, 'now');
+    vi.spyOn(fixture.verifier, 'verify').mockImplementationOnce(async () => {
+      now.mockReturnValue(call.deadline);
+      return false;
+    });
+    const decide = vi.spyOn(fixture.policy, 'decide');
+    expect(await failureOf(SIGNATURE.check(old, {}, call))).toMatchObject({ reason: 'DEADLINE_EXCEEDED' });
+    expect(decide).toHaveBeenCalledOnce();
+  });
 });
 
 describe('a signature from before a change of algorithm', () => {

@@ -18,6 +18,7 @@ import { MinDecryptVersions } from '../../../keys/lifecycle/min-decrypt-versions
 import { RestrictionWrites } from '../../../state/restriction-writes.ts';
 import { asPort } from '../../../state/sqlite/port.ts';
 import { MinDecryptRows } from '../../../state/tables/min-decrypt-rows.ts';
+import { describeRecovery } from './theft-recovery.ts';
 
 const key = KEYS.encrypt;
 const BELOW = {
@@ -159,3 +160,12 @@ it.each([
     expect([minimums.of(key), rows.of(key)]).toEqual([last, last]);
   },
 );
+
+it('advises a minimum after a theft, except for a key with `maxDecryptions`, whose records it would strand', async () => {
+  await bring(1, 'compromised-decrypts');
+  const { catalog, minDecrypt } = fixture;
+  const recoveryUnder = (text: string) =>
+    describeRecovery(catalog.find(key, 1), { catalog, minDecrypt, policy: () => policyOf(text) });
+  expect(recoveryUnder(policy)).toMatchObject({ key });
+  expect(recoveryUnder(`${policy}keys: [{ id: pins, keys: [${key}], maxDecryptions: 3 }]`)).toBeUndefined();
+});

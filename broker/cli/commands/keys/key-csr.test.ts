@@ -40,3 +40,8 @@ it('`keys csr` replaces an empty file and its own, and says so', async () => {
     });
   }
 });
+
+it('`keys csr` creates a missing --out-dir', async () => {
+  expect(await shell.run(['keys', 'csr', 'a/ca', '--out-dir', 'new/csrs'])).toMatchObject({ code: 0 });
+  expect(readFileSync(shell.path('new/csrs/a+ca@2.csr'), 'utf8')).toContain('CERTIFICATE REQUEST');
+});

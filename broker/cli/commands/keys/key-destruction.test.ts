@@ -52,3 +52,12 @@ it('`keys outstanding` shows the last read, and exits 5 if a gap can hide a late
     ),
   });
 });
+
+it('`keys min-decrypt-version` prints the last step after a theft, and no command that undoes it', async () => {
+  const exposed = [{ version: 1, state: 'compromised-decrypts' }];
+  const recovery = { key: 'app/box', exposed, safeVersion: 2, minDecryptVersion: 2 };
+  shell.answers('RaiseMinDecryptVersion', { previous: 1, versionsBelow: [1] });
+  shell.answers('GetOutstanding', { total: 1, workloads: [{ workload: 'api', ciphertexts: 1 }], recovery });
+  const { out } = await shell.run(['keys', 'min-decrypt-version', 'app/box@2', '--reason', 'theft']);
+  expect(out.match(/lastmile .*/g)).toEqual(['lastmile keys compromise app/box@1 --reason theft']);
+});

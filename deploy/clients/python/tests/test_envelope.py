@@ -121,6 +121,8 @@ class EnvelopeTest(InstanceTest):
         self.wrap_as(AES)
         self.fails("CIPHERTEXT_REJECTED", self.client.rewrap, "k", input_of("envelope 1"))
         self.fails("CIPHERTEXT_REJECTED", self.allowing.rewrap, "k", input_of("envelope 3, RSA"), performed="yes")
+        self.wrap_as(GUESS_LIMITED)
+        self.fails("CIPHERTEXT_REJECTED", self.client.rewrap, "k", input_of("envelope 4"), performed="yes")
 
     def test_follows_a_change_of_the_keys_type(self):
         def sealed_version():
