@@ -194,9 +194,11 @@ export function noActiveVersion(
 ): Failure {
   if (expectsSuccessor(key, catalog))
     return new ActivationPending('BUSY', 'a new version of the key is being activated');
-  return state === undefined
-    ? new Failure('KEY_UNUSABLE', 'no version of the key is active', { because: 'key-state' })
-    : unusable(state);
+  return state === undefined ? noneActive() : unusable(state);
+}
+
+export function noneActive(): Failure {
+  return new Failure('KEY_UNUSABLE', 'no version of the key is active', { because: 'key-state' });
 }
 
 export function expectsSuccessor(

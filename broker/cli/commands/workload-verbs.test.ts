@@ -238,6 +238,13 @@ describe('verify', () => {
         });
     });
 
+    it('verifies an old signature while no version is active', async () => {
+      shell.broker.answers.set('GetPublicKey', () => {
+        throw refusal('KEY_UNUSABLE', 'no');
+      });
+      expect(await verify(large)).toMatchObject({ code: 0, out: 'valid, by k version 1\n' });
+    });
+
     it('verifies an old signature of a large file or its digest, and no other', async () => {
       expect(await verify(large)).toMatchObject({ code: 0, out: 'valid, by k version 1\n' });
       expect((await verify(digest, '--digest')).code).toBe(0);

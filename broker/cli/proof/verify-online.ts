@@ -57,7 +57,7 @@ async function attemptsFor(
   source: ByteSource,
   flags: Flags,
 ): Promise<Attempts> {
-  const current = await soleAlgorithm(client, key, flags.keyVersion, flags.algorithm);
+  const current = await firstAlgorithm(client, key, flags);
   const isDigest = flags.digest === true;
   if (flags.algorithm !== undefined) {
     return [{ algorithm: current, ...(await signedContent(source, current, isDigest)) }];
@@ -72,6 +72,19 @@ async function attemptsFor(
   }
   const [first = current, ...others] = hashing;
   return await digestAttempts(source, first, others);
+}
+
+/** A key without an active version still verifies with its deactivated ones. */
+async function firstAlgorithm(client: LastmileClient, key: string, flags: Flags): Promise<string> {
+  try {
+    return await soleAlgorithm(client, key, flags.keyVersion, flags.algorithm);
+  } catch (error) {
+    if (flags.keyVersion !== undefined) throw error;
+    if (!(error instanceof LastmileError) || error.reason !== 'KEY_UNUSABLE') throw error;
+    const [newest] = await trustedAlgorithms(client, key);
+    if (newest === undefined) throw error;
+    return newest;
+  }
 }
 
 async function digestAttempts(source: ByteSource, first: string, others: string[]): Promise<Attempts> {

@@ -12,7 +12,7 @@ import { holdFailure } from '../../keys/key-hold.ts';
 import { newestOwn } from '../../keys/new-key-request.ts';
 import { acceptedJwks } from '../../keys/publication/key-set.ts';
 import type { Call } from '../idempotency/call.ts';
-import { hasRuleFor } from '../key-checks.ts';
+import { hasRuleFor, noneActive } from '../key-checks.ts';
 import { acceptsProblem } from '../request-validation.ts';
 import type { OperationParts } from '../steps/operation.ts';
 import { Refused, type Use } from '../use.ts';
@@ -123,8 +123,9 @@ export class KeyLookup {
   /** @throws Refused */
   #published(use: Use, request: PublicKeyRequest): Published {
     const { catalog } = this.#parts;
-    const version = this.#isVisible(use) ? catalog.find(use.key, request.version) : undefined;
-    if (version === undefined) throw new Refused(use, denied());
+    if (!this.#isVisible(use)) throw new Refused(use, denied());
+    const version = catalog.find(use.key, request.version);
+    if (version === undefined) throw new Refused(use, this.#notFound(use.key, request.version));
     const [first, ...rest] = publishedKeysOf(version);
     if (first === undefined) {
       throw new Refused(use, new Failure('REQUEST_INVALID', 'this key has no public key'));
@@ -142,6 +143,13 @@ export class KeyLookup {
         ? { version: newest.version, keys: publishedKeysOf(newest) }
         : undefined;
     return { version, keys: [first, ...rest], next };
+  }
+
+  #notFound(key: string, version: number): Failure {
+    if (version !== 0 || this.#parts.catalog.versions(key).length === 0) return denied();
+    // A pool's rule covers other workloads' keys too.
+    if (parsePoolKeyName(key) !== undefined) return denied();
+    return noneActive();
   }
 
   /** Tells rotations which version the caller now knows. A passive caller gets the rotation's state instead. */

@@ -81,6 +81,16 @@ describe('watching keys', () => {
     expect(await trust()).toEqual({ isWatched: true, keySet: 1, pinned: 1 });
   });
 
+  it('tells only a caller with a rule that the key has no active version', async () => {
+    await fixture.create('app/k', 'ES256');
+    await change('app/k', 1, 'suspended');
+    const ask = (key: string, caller = callerOf()) =>
+      fixture.keyUse.lookup.publicKey(caller, callFor(), { key, version: 0 });
+    await expect(ask('app/k')).rejects.toMatchObject({ reason: 'KEY_UNUSABLE' });
+    await expect(ask('app/k', callerOf(OTHER))).rejects.toMatchObject({ reason: 'POLICY_DENIED' });
+    await expect(ask('app/none')).rejects.toMatchObject({ reason: 'POLICY_DENIED' });
+  });
+
   it('reloading unchanged keys from the database does not change the cursor that clients use to watch for key changes', async () => {
     await fixture.create('app/k', 'ES256');
     const { cursor } = await news();
