@@ -14,7 +14,7 @@ import { currentText, currentVersion } from '../../../keys/current-version.ts';
 import type { KeyVersion__Output } from '../../../proto/gen/lastmile/v1/KeyVersion.ts';
 import { activity } from '../../document/activity.ts';
 import { code, command, joined, paragraph } from '../../document/builders.ts';
-import type { Block, Document, Inline, Link } from '../../document/document.ts';
+import type { Block, Document, Inline, Link, Stat } from '../../document/document.ts';
 import { formatPeriod, formatTime } from '../../document/format.ts';
 import { countLink, keyLink, viewLink, workloadLink } from '../../document/links.ts';
 import { activeModel } from '../../investigation/query/reviewed-policy.ts';
@@ -39,9 +39,12 @@ export async function key(request: ViewRequest): Promise<Document> {
   const own = { key: name };
   const totals = await activity(log, own, period);
   const allowed = part.usesOf(totals);
-  const [tokens, versions, { stat, notices, action }] = await Promise.all([
+  const keyVersions = keyVersionsOf(request, name);
+  const [tokens, versions, outage, { stat, notices, action }] = await Promise.all([
     part.usageBy(log, { ...allowed, allOf: [...(allowed.allOf ?? []), { not: { token: '' } }] }, 'token'),
-    panel(() => versionsOf(request, name, allowed)),
+    panel(async () => versionsTable(request, await keyVersions, allowed)),
+    // The Versions panel reports a failed query.
+    keyVersions.then(outageOf, () => undefined),
     freezeState(request, 'key', name),
   ]);
   const users = await part.usageBy(log, totals.requests, 'workload');
@@ -59,6 +62,7 @@ export async function key(request: ViewRequest): Promise<Document> {
       ? [paragraph('The name starts with a dash. In a command, put it last, after --.')]
       : [command('Rotate the key', lastmileLine`keys rotate ${name} --reason '…'`), action]),
   ];
+  const state = stat.value === 'Frozen' ? stat : (outage ?? stat);
   const access = accessTo(request, name);
   const [rules, terms, waiting, budgets] = await Promise.all([
     panel(async () => rulesOf(request, name, await access, allowed, users, totals.gaps)),
@@ -71,7 +75,7 @@ export async function key(request: ViewRequest): Promise<Document> {
     subtitle: [code(name), `, ${formatPeriod(period)}`],
     gaps: totals.gaps,
     sections: [
-      { blocks: [...notices, { type: 'stats', stats: [...part.activityStats(totals), stat] }] },
+      { blocks: [...notices, { type: 'stats', stats: [...part.activityStats(totals), state] }] },
       { title: 'Waiting requests', blocks: waiting },
       { title: 'Uses and denials', blocks: [totals.timeline] },
       { title: 'Who uses it', blocks: table },
@@ -139,11 +143,32 @@ function stateBadge({ state }: KeyVersion__Output): Link {
   return { text: state, tone: state === 'active' ? 'good' : state === 'compromised' ? 'bad' : 'warning' };
 }
 
-async function versionsOf({ client, log }: ViewRequest, name: string, allowed: Filter): Promise<Block[]> {
+/** Returns the key's state if its versions keep it from signing and encrypting. */
+function outageOf(versions: readonly KeyVersion__Output[]): Stat | undefined {
+  const newest = versions.at(-1);
+  if (newest === undefined) return undefined;
+  const current = currentVersion(versions);
+  if (current === undefined) {
+    const note = `v${newest.version} is ${newest.state}`;
+    return { label: 'State', value: 'No active version', note, tone: 'bad' };
+  }
+  if (!current.state.includes(', held')) return undefined;
+  return { label: 'State', value: 'Held', note: 'since a restore', href: '/alarms', tone: 'bad' };
+}
+
+async function keyVersionsOf({ client }: ViewRequest, name: string): Promise<KeyVersion__Output[]> {
   const { versions } = await client.admin('GetKey', { key: name }).catch((error: unknown) => {
     if (error instanceof LastmileError && error.reason === 'REQUEST_INVALID') return { versions: [] };
     throw error;
   });
+  return versions;
+}
+
+async function versionsTable(
+  { log }: ViewRequest,
+  versions: readonly KeyVersion__Output[],
+  allowed: Filter,
+): Promise<Block[]> {
   const usesOf = usesIn(await part.usageBy(log, allowed, 'version'), allowed, 'version');
   return part.table<KeyVersion__Output>(versions.toReversed(), 'The broker has no key with this name.', {
     Version: ({ version }) => `v${version}`,

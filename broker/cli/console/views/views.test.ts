@@ -568,6 +568,16 @@ it.each([
   expect(await text('/key')).toContain(shown);
 });
 
+it.each([
+  [['deactivated', 'active, held'], 'Held'],
+  [['deactivated', 'suspended'], 'No active version'],
+  [['active', 'suspended'], 'Not frozen'],
+])("a key's page opens with whether a key whose versions are %j serves", async (states, value) => {
+  const common = { algorithms: ['ES256'], replicas: [], createdAt: '2026-12-01T00:00:00.000Z' };
+  answers['GetKey'] = { versions: states.map((state, i) => ({ ...common, version: i + 1, state })) };
+  expect(partsOf(await show(DETAILS[1])).find(({ label }) => label === 'State')).toMatchObject({ value });
+});
+
 it("a person's page doubts the spelling only of an ID that neither the policy nor the log has", async () => {
   answers['GetAccess'] = { policy: Buffer.from('version: 1\n'), abilities: [], frozen: [] };
   expect(await text(`/access?person=${API}`)).toContain('check its spelling');
