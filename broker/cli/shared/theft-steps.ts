@@ -79,8 +79,9 @@ function conversionSteps(recovery: Recovery, reason: string): Text[] {
       ),
     `${CACHES}, so that it seals under the new version. For an RSA key, give senders the new public key.`,
     "End the thief's access to your storage, and restore whatever changed unexpectedly.",
+    'Let the workload that owns the data use re-encrypt, decrypt and generate-data-key, and add its --as PROFILE to the next two commands.',
     commandStep(
-      'As the workload that owns the data, replace the data key of every file, also in backups',
+      'Replace the data key of every file, also in backups',
       lastmileLine`re-encrypt DIRECTORY --key ${key} --new-data-key`,
     ),
     commandStep(

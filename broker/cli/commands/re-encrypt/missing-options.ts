@@ -11,6 +11,7 @@ import type { ReEncryptFlags } from './re-encrypt-context.ts';
 export class MissingOptions {
   #needsNewDataKey = false;
   #hasAesV3 = false;
+  #wasDenied = false;
 
   /** Notes the failure of one file or record, and returns the error to report for it. */
   note(error: unknown): unknown {
@@ -26,6 +27,7 @@ export class MissingOptions {
       this.#needsNewDataKey = true;
       return new CliError(EXIT.failed, `${error.reason}: ${error.message}`);
     }
+    if (error instanceof LastmileError && error.reason === 'POLICY_DENIED') this.#wasDenied = true;
     return error;
   }
 
@@ -41,6 +43,10 @@ export class MissingOptions {
       advice.push(
         `if you stored these envelopes of version 3, convert them${input}: ${repeated(command, options)}`,
       );
+    }
+    if (this.#wasDenied) {
+      const needed = flags.newDataKey === true ? 're-encrypt, decrypt and generate-data-key' : 're-encrypt';
+      advice.push(`name the data's workload with --as PROFILE; its rules must allow ${needed}`);
     }
     return advice;
   }

@@ -275,6 +275,12 @@ it('suggests the option only for a rejected record that looks like hex', async (
   expect((await convert({ ciphertext: 'c0de' }, '--output-encoding base64')).err).not.toContain(option);
 });
 
+it('names the operations that a denied workload needs', async () => {
+  refuse('POLICY_DENIED', 'no', 'denied');
+  expect((await convert({})).err).toMatch(/--as .* allow re-encrypt\n$/);
+  expect((await convert({}, '--new-data-key')).err).toMatch(/re-encrypt, decrypt and generate-data-key\n$/);
+});
+
 it('advises one request id for all records whose outcome is unknown', async () => {
   refuse('INTERNAL', 'unknown', 'failed');
   const { err } = await run('{"id":1,"ciphertext":"A+A="}\n{"id":2,"ciphertext":"A+A="}');
