@@ -1,5 +1,6 @@
 // @module-tag heavy
 
+import { generateKeyPairSync } from 'node:crypto';
 import { writeFileSync } from 'node:fs';
 import { afterAll, beforeAll, beforeEach, describe, expect, it } from 'vitest';
 import { CommandLine } from '../../../test/fakes/commands/command-line.ts';
@@ -52,6 +53,13 @@ describe('keys', () => {
     expect(run.out).toContain('serial 91aa: gone, no configured token has this serial\n');
     expect(run.out).toContain('1 of the original 3\n');
     expect(run.out.endsWith('-----END PUBLIC KEY-----\n')).toBe(true);
+  });
+
+  it('show gives the size of an RSA key', async () => {
+    const { publicKey } = generateKeyPairSync('rsa', { modulusLength: 1024 });
+    const publicKeyPem = publicKey.export({ type: 'spki', format: 'pem' });
+    shell.answers('GetKey', { versions: [{ ...KEY, algorithms: ['RS256'], publicKeyPem }] });
+    expect((await shell.run(['keys', 'show', 'payments/jwt'])).out).toMatch(/^modulus bits: +1024$/m);
   });
 
   it('show lists each public key of a key that differs per token, and create says where a key is', async () => {
@@ -199,6 +207,9 @@ describe('keys', () => {
       const { code, out } = await shell.run(['keys', 'rotation', verb, 'app/a', '--reason', 'x']);
       expect([code, out.includes('the rotation is paused')]).toEqual([0, verb === 'pause']);
     }
+    shell.answers('RollBackRotation', { rotation: { key: 'app/a' }, log: LOG });
+    const { out } = await shell.run(['keys', 'rotation', 'roll-back', 'app/a', '--reason', 'x']);
+    expect(out).toMatch(/^app\/a is rolled back; /);
   });
 });
 

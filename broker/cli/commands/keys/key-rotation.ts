@@ -99,7 +99,7 @@ export function addKeyRotation(keys: Command, context: CliContext): void {
       run: (client, input) =>
         changeEach(input, input.args.key, {
           change: async (key) => (await client.admin(method, { key, reason: input.flags.reason })).rotation,
-          line: describe,
+          line: name === 'roll-back' ? describeRolledBack : describe,
         }),
       ...EACH_OUTCOME,
     });
@@ -147,6 +147,11 @@ function takeOverText({
   if (activatesBy === '') return `once its clients have fetched it${earliest}`;
   if (isDue) return `once its clients have fetched it, by ${formatTime(activatesBy)}`;
   return `between ${due} and ${formatTime(activatesBy)}`;
+}
+
+function describeRolledBack(rotation: Rotation__Output | null): string {
+  if (rotation?.step !== '') return describe(rotation);
+  return `${printable(rotation.key)} is rolled back; ${lastmile`keys show ${rotation.key}`} shows its current version`;
 }
 
 function describe(rotation: Rotation__Output | null): string {

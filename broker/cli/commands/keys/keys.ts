@@ -1,5 +1,6 @@
 /** Defines `lastmile keys`, which creates, imports and lists keys and manages their lifecycle. */
 
+import { createPublicKey } from 'node:crypto';
 import type { Command } from 'commander';
 import { lastmile } from '../../../common/command-hint.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
@@ -371,6 +372,7 @@ function keyText(v: KeyVersion__Output | null | undefined, current = ''): string
     ['version', v.version],
     ['purpose', v.purpose],
     ['algorithms', v.algorithms.join(', ')],
+    ['modulus bits', modulusBits(v)],
     ['state', stateText(v)],
     ['current', current],
     ['created', v.createdAt],
@@ -415,6 +417,11 @@ function keyText(v: KeyVersion__Output | null | undefined, current = ''): string
 }
 
 /** Replaces characters other than printable ASCII and newlines, which valid PEM never contains. */
+function modulusBits({ algorithms, publicKeyPem }: KeyVersion__Output): number | '' {
+  if (publicKeyPem === '' || !algorithms.some((name) => /^(RS|PS)/.test(name))) return '';
+  return createPublicKey(publicKeyPem).asymmetricKeyDetails?.modulusLength ?? '';
+}
+
 function pemText(pem: string): string {
   return `${pem.replace(/[^\n -~]/g, '?').trimEnd()}\n`;
 }
