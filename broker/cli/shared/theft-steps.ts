@@ -88,7 +88,7 @@ function conversionSteps(recovery: Recovery, reason: string): Text[] {
       'Do the same for every row, from standard input, and store the rows that this prints',
       lastmileLine`re-encrypt --records --key ${key} --new-data-key`,
     ),
-    'Have each program that calls GenerateDataKey itself replace its data keys.',
+    'Have each program that wraps its own keys create new ones, because a rewrap keeps them. This includes GenerateDataKey, Transit, Tink, sops, OpenTofu and Kubernetes.',
     ...inUse.map(({ version }) =>
       commandStep(
         `Check that version ${version} counts only deleted data and shared data keys`,
