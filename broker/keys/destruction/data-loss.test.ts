@@ -228,6 +228,13 @@ describe('data that no audit log counts', () => {
     await once(b, () => b.states(other.key)[0] === 'destroyed');
   });
 
+  it('may include MACs if a log has lost entries', async () => {
+    await deactivated('HS256');
+    b.ownLog.gaps.push({ cause: 'lost', interval: { until: '2030' } });
+    const { gaps } = await a.destructions.dependentsOf(a.catalog.find(other.key, 1), signal);
+    expect(gaps).toMatchObject([{ reason: expect.stringContaining('the audit log b has lost entries') }]);
+  });
+
   it('holds from the start a destruction that was scheduled without accepting it', async () => {
     await deactivated('RSA-OAEP-256');
     await b.destructions.begin(other);

@@ -154,6 +154,13 @@ describe('a rotation', () => {
     expect([await begun, await prepared]).toMatchObject([{ step: 'activate', problem: '' }, { version: 2 }]);
   });
 
+  it('needs no overlap with a deactivated version that is suspended', async () => {
+    for (const way of ['deactivate', 'suspend'] as const) await options.lifecycle.change(way, KEY, 1);
+    await rotations.begin({ ...asked, overlapMs: undefined });
+    await pass(0);
+    expect([states(), rotations.list()]).toEqual([['suspended', 'active'], []]);
+  });
+
   it('does not deactivate a key version if the version that replaces it is suspended at the same moment, even in a rollback', async () => {
     const { audit, lifecycle } = options;
     const append: typeof audit.append = async (draft) => {

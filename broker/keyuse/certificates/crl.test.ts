@@ -226,6 +226,15 @@ describe('revocation and CRLs of an issuing CA key', () => {
     },
   );
 
+  it('a deactivated version that is suspended still signs CRLs', async () => {
+    await ca.administration.prepareNext('ca', []);
+    await ca.bring(2, 'active');
+    await ca.bring(1, 'deactivated');
+    await ca.catalog.restrict(ca.catalog.find('ca', 1), 'suspended');
+    await revokeLeaf();
+    expect([await ca.verdict(leaf), warnings()]).toEqual(['revoked', '']);
+  });
+
   it("stops serving the CRL of a compromised CA key version, and warns until that version's certificates are revoked", async () => {
     await ca.bring(1, 'compromised');
     await ca.pass(0);

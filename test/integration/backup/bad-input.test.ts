@@ -330,6 +330,23 @@ describe('a restore with unsigned sink entries', () => {
     expect(newLog.delayedDestructions.toSorted()).toEqual(['payments/jwt@1', 'spare/key@1']);
   });
 
+  it('does not schedule a destruction again that was cancelled before the version was suspended', async () => {
+    const settings = { version: 1, verify: 'always', decryptOnly: false, rawSigning: false };
+    const changed = (operation: string, state: object): EntryDraft => ({
+      ...done,
+      kind: 'method',
+      operation,
+      key: 'spare/key',
+      detail: { settings: { ...settings, ...state } },
+    });
+    await machine('cancelled');
+    const { newLog } = await restoredWith('cancelled', [
+      changed('Admin.ResumeKeyVersion', { state: 'deactivated' }),
+      changed('Admin.SuspendKeyVersion', { state: 'suspended', deactivated: true }),
+    ]);
+    expect(newLog.delayedDestructions).toEqual([]);
+  });
+
   it('keeps requiring approval for policy changes if the policy file sets `governance`, although the sink entry omits it', async () => {
     const { block } = await makePerson(directory, 'alice');
     const governance = 'governance: { approvals: 1, of: people, within: 1h }';

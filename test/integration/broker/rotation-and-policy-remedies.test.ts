@@ -142,7 +142,7 @@ it('destroys a version that is still read again, with the loss that was already 
   await expectRemedy(
     'destruction-still-read',
     alarms,
-    follow('any data that still needs the version may be lost'),
+    follow('you have cancelled it, and any data that still needs the version may be lost'),
   );
   expect(await run('keys show k/data')).toContain('destroy after');
 });
