@@ -68,6 +68,7 @@ import type { UnfinishedObjects } from './unfinished-objects.ts';
 
 /** Keeps new versions off the numbers that only the tokens know. See `UnknownVersions`. */
 interface VersionNumbers {
+  readonly restore?: { holdLostKey(key: string): Promise<void> } | undefined;
   lookFor(key: string, kind: ReturnType<typeof kindOf>): Promise<void>;
   freeNumber(key: string, lowest: number, imported?: Pick<ObjectAttributes, 'label' | 'ckaId'>): number;
   requireUnusedName(key: string, imported?: Pick<ObjectAttributes, 'label' | 'ckaId'>): void;
@@ -213,6 +214,7 @@ export class KeyAdministration {
         });
       }
       for (const { token, attributes } of replicas) refuseOwned(this.#catalog, token, attributes);
+      await this.#unknown?.restore?.holdLostKey(name);
       return this.#adopt(request, replicas, 'adopted', state, recheck).catch((error) => {
         throw toOperatorFailure(error);
       });

@@ -303,6 +303,19 @@ describe('a key that the backup lacks', () => {
     expect((await create('app/lost')).version).toBe(2);
   });
 
+  it('has all but its newest version held once it is adopted', async () => {
+    for (const version of [1, 2]) place(`app/lost#${version}`);
+    await restore();
+    for (const object of unknown.known('app/lost')) {
+      const { request, replicas } = await planAdoption(fixture, [object], []);
+      await administration.adoptUnknown(request, replicas, 'deactivated');
+    }
+    await restart();
+    expect([await published('app/lost'), holds.undecided()]).toMatchObject([1, [{ version: 1 }]]);
+    await lifecycle.change('resume', 'app/lost', 1);
+    expect(await published('app/lost')).toBe(2);
+  });
+
   it('is refused although the listing after a restart is slow', async () => {
     place('app/lost#7');
     await restore();

@@ -184,6 +184,19 @@ export class RestoreHolds implements Disposable {
     );
   }
 
+  /** Call it before an adoption. The survey passes over a key that the backup lacks, which may be another broker's. */
+  async holdLostKey(key: string): Promise<void> {
+    if (!this.guardsName(key) || isReservedKeyName(key)) return;
+    const hold = this.#holdFor({ key, newest: 0, inService: [] });
+    await this.#records.insert(RESTORE_HOLDS, hold);
+    this.#holds.set(key, hold);
+  }
+
+  #holdFor(restored: RestoredKey): RestoreHold {
+    const onTokens = this.#options.unknown.known(restored.key).map(({ version }) => version);
+    return { ...restored, newestOnTokens: Math.max(0, ...onTokens), restore: this.#restore };
+  }
+
   #holdOf(version: KeyVersion): Hold | undefined {
     const { name } = version;
     if (!needsHold(version)) return undefined;
@@ -256,8 +269,7 @@ export class RestoreHolds implements Disposable {
       const restored = this.#restoredKeys.get(key);
       if (holder !== token || restored === undefined || version <= restored.newest) continue;
       if (this.#holds.get(key)?.restore === this.#restore) continue;
-      const newestOnTokens = Math.max(...unknown.known(key).map((one) => one.version));
-      this.#holds.set(key, { ...restored, newestOnTokens, restore: this.#restore });
+      this.#holds.set(key, this.#holdFor(restored));
       catalog.reviewHolds(key);
       log('warn', 'a restored key is held, because a token has a newer version', { key, token: token.name });
     }

@@ -48,6 +48,7 @@ interface UnknownVersionsOptions {
 interface AfterRestore {
   survey(): Promise<void>;
   guardsName(key: string): boolean;
+  holdLostKey(key: string): Promise<void>;
   requireUnusedName(key: string, imported?: Pick<FoundObject, 'label' | 'ckaId'>): void;
 }
 
