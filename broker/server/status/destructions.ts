@@ -31,7 +31,9 @@ function furtherSteps(id: string, destruction: Destruction, blocker: Blocker): S
   const accepted = { abandoned: destruction.abandoned, despiteGaps: without.length > 0, despiteReads };
   if ('loss' in blocker) {
     const command = destroyLine(id, { ...accepted, ...blocker.loss });
-    return [{ command, when: 'you have cancelled it, and any data that still needs the version may be lost' }];
+    return [
+      { command, when: 'you have cancelled it, and any data that still needs the version may be lost' },
+    ];
   }
   const cancel = { command: lastmileLine`keys resume ${id} --reason '…'`, note: 'cancel the destruction' };
   if (blocker.id !== 'schedule-future-dated') return [{ ...cancel, when: 'the version is to be kept' }];

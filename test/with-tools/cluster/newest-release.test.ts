@@ -274,9 +274,28 @@ it('a member of this build obeys a finding that the older member activates, and 
   await activate(newer, soundRule('from-newer'));
 });
 
+it('stores no suspension and no new settings that the older member would misread', async () => {
+  const { older, newer } = members;
+  const rotate = `keys rotate ${KEY} --verify sampled --reason test`;
+  for (const line of [`keys suspend ${KEY}@${retiredVersions[0]} --reason test`, rotate]) {
+    expect(await refuses(newer, line)).toContain(`upgrade and start ${older.origin}`);
+  }
+  expect(await refuses(older, rotate)).toContain('REQUEST_INVALID');
+  await expectAtBoth(async (at) => (await publishedKeyIds(at)).length, 1);
+});
+
 it('finishes the upgrade with a restart of the leader under load', async () => {
   await restartUnderLoad(members.older, members.newer, MAIN);
   await expectVersions(VERSION, VERSION);
+});
+
+it('is refused a rollback while a deactivated version is suspended', async () => {
+  const retired = `${KEY}@${retiredVersions[0]}`;
+  await eventually(() => succeeds(members.newer, `keys suspend ${retired} --reason test`));
+  await expectStateAtBoth(retired, 'suspended');
+  expect(await refuses(members.newer, BACK)).toContain(`${retired}: resume it`);
+  await succeeds(members.older, `keys resume ${retired} --reason test`);
+  await expectStateAtBoth(retired, 'deactivated (retired)');
 });
 
 it("lets a new member of the previous release join from this build's snapshot", async () => {
