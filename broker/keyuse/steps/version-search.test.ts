@@ -88,6 +88,15 @@ describe.each([
     expect(await check(Buffer.alloc(old.length, 1))).toMatchObject(verdict(false, 3));
   });
 
+  it.each(['deactivated', 'suspended'])('verifies if the last active version is %s', async (state) => {
+    await bring(2, state);
+    expect(await check(old)).toMatchObject(verdict(true, 1));
+    expect(await check(Buffer.alloc(old.length, 1))).toMatchObject({ valid: false });
+    await bring(1, 'suspended');
+    await bring(2, 'compromised');
+    expect(await failureOf(check(old))).toMatchObject({ reason: 'KEY_UNUSABLE' });
+  });
+
   it('is checked against a named version only', async () => {
     expect(await check(old, { version: 2 })).toMatchObject(verdict(false, 2));
   });

@@ -42,7 +42,7 @@ export class VersionSearch {
     this.#others = this.#otherVersions();
   }
 
-  /** Permits the named or default version. If its algorithm rules it out, permits the next one. @throws Refused */
+  /** Permits the named or default version. If there is none, or its algorithm rules it out, permits the next one. @throws Refused */
   async first(): Promise<KeyPermitted> {
     const { call, key, algorithm, decisionInputs } = this.#use;
     try {
@@ -50,10 +50,9 @@ export class VersionSearch {
       this.#default = permitted.version;
       return permitted;
     } catch (error) {
-      if (!(error instanceof Refused) || error.failure.reason !== 'REQUEST_INVALID') throw error;
+      if (!(error instanceof Refused)) throw error;
       this.#default = this.#parts.catalog.find(key, 0, canonicalAlgorithmName(algorithm));
-      // The caller must choose among the default version's algorithms, as it does to sign.
-      if (algorithm === '' && this.#default?.algorithms.length !== 1) throw error;
+      if (!this.#searchesAfter(error)) throw error;
       const other = await this.#next();
       if (other === undefined) throw error;
       return other;
@@ -88,6 +87,14 @@ export class VersionSearch {
       version: (matched ?? first).version.version,
       versionsUntried: !valid && this.#hasUntried,
     };
+  }
+
+  #searchesAfter({ failure }: Refused): boolean {
+    const isBound = this.#use.call.request?.boundVersion !== undefined;
+    if (failure.reason === 'KEY_UNUSABLE') return this.#default === undefined && !isBound;
+    if (failure.reason !== 'REQUEST_INVALID') return false;
+    // The caller must choose among the default version's algorithms, as it does to sign.
+    return this.#use.algorithm !== '' || this.#default?.algorithms.length === 1;
   }
 
   async #next(): Promise<KeyPermitted | undefined> {
