@@ -65,15 +65,16 @@ async function start(...args) {
 async function startSsh(key) {
   await create(key);
   const client = sshClient((await start('ssh', '--ssh-key', key)).socket);
+  /** The broker exports no suspended version. */
+  const publicKeys = new Map();
   return {
     list: async () =>
       String(await client.ask(LIST))
         .match(new RegExp(`(?<=${key}@)\\d`, 'g'))
         ?.join(),
     async signs(version) {
-      const line = await sh(
-        `lastmile public-key ${key} --key-version ${version} --format openssh --as payments`,
-      );
+      const command = `lastmile public-key ${key} --key-version ${version} --format openssh --as payments`;
+      const line = await publicKeys.getOrInsertComputed(version, () => sh(command));
       return (await client.ask(signRequest(Buffer.from(line.split(' ')[1], 'base64'), 'data')))[0] === 14;
     },
     async signsWithFirst() {
