@@ -24,11 +24,15 @@ interface TheftRecovery {
   readonly minDecryptVersion: number;
 }
 
+export function isExposed(catalog: Catalog, { name, version }: KeyVersion): boolean {
+  return version < firstSafeVersion(catalog, name);
+}
+
 /** Returns the refusal for a rewrap of one of the version's data keys, if the version is exposed. */
-export function checkDataKeyRewrap(catalog: Catalog, { name, version }: KeyVersion): Failure | undefined {
-  if (version >= firstSafeVersion(catalog, name)) return undefined;
+export function checkDataKeyRewrap(catalog: Catalog, source: KeyVersion): Failure | undefined {
+  if (!isExposed(catalog, source)) return undefined;
   return needsNewDataKey(
-    name,
+    source.name,
     'a version of the key is compromised, and a rewrap would keep a data key that its thief may know',
   );
 }

@@ -10,12 +10,13 @@ import {
   MinDecryptRows,
   type MinDecryptStore,
 } from '../../state/tables/min-decrypt-rows.ts';
+import { isExposed } from '../exposed-versions.ts';
 import type { KeyCatalog, KeyVersion } from '../key-catalog.ts';
 
 /** Like the catalog, writes to the store and reads from memory. */
 export class MinDecryptVersions {
   readonly #store: MinDecryptStore;
-  readonly #catalog: Pick<KeyCatalog, 'versions'>;
+  readonly #catalog: Pick<KeyCatalog, 'versions' | 'compromised'>;
   readonly #byKey: Map<string, number>;
   readonly #work = new SerialWork();
   readonly #writes: RestrictionWrites;
@@ -23,7 +24,7 @@ export class MinDecryptVersions {
 
   constructor(
     store: MinDecryptStore,
-    catalog: Pick<KeyCatalog, 'versions'>,
+    catalog: Pick<KeyCatalog, 'versions' | 'compromised'>,
     rows: readonly MinDecryptRow[],
     writes = new RestrictionWrites(),
   ) {
@@ -62,9 +63,12 @@ export class MinDecryptVersions {
   rejectionReason(used: KeyVersion | undefined): Failure | undefined {
     if (used?.purpose !== 'encrypt' || used.version >= this.of(used.name)) return undefined;
     const { name, version } = used;
+    const advice = isExposed(this.#catalog, used)
+      ? 'a version of the key is compromised, so its thief may have forged this value'
+      : `an operator can allow it with ${lowerCommand(name, version)}`;
     return new Failure(
       'KEY_UNUSABLE',
-      `version ${version} is below the key's min_decrypt_version, ${this.of(name)}; an operator can allow it with ${lowerCommand(name, version)}`,
+      `version ${version} is below the key's min_decrypt_version, ${this.of(name)}; ${advice}`,
       { because: 'key-state' },
     );
   }

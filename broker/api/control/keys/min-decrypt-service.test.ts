@@ -73,6 +73,15 @@ it("refuses to decrypt with a key version below the key's minimum decryption ver
   expect(await uses.decrypt()).toMatchObject({ version: 1 });
 });
 
+it('advises lowering the minimum only if no thief may know the data keys below it', async () => {
+  await raise(2);
+  expect((await failureOf(uses.decrypt())).message).toContain('--lower');
+  await admin('CompromiseKeyVersion', { version: 2, stillDecrypt: true });
+  const { message } = await failureOf(uses.decrypt());
+  expect(message).toContain('may have forged');
+  expect(message).not.toContain('--lower');
+});
+
 it('raising the minimum decryption version also rejects queued decryptions and in-flight re-encryptions', async () => {
   const held = fixture.token.hold('decrypt');
   const opened = failureOf(uses['re-encrypt']());
