@@ -138,10 +138,11 @@ test('hides unclaimed keys, and a restarted agent finds a claimed one by ID and 
 test('the SSH agent offers neither unclaimed nor spent keys', async () => {
   const { client, pool } = poolBroker();
   pool.set('dns/2', { name: 'dns', state: 'spent' });
+  const named = ['ec', 'rsa', 'dns/1', 'dns/2'];
   const watchKeys = vi.fn((_input: object) => ({ next: async () => ({}) }));
   const call = (_label: string, use: (client: object) => unknown) => use({ ...client, watchKeys });
   await listIdentities(
-    { settings: { list: () => [], text: () => undefined }, call } as never,
+    { settings: { list: () => named, text: () => undefined }, call, log: () => undefined } as never,
     new AbortController().signal,
   );
   expect(watchKeys.mock.lastCall?.[0]).toMatchObject({ keys: ['ec', 'rsa'] });
