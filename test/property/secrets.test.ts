@@ -34,8 +34,9 @@ ${Object.entries(COSTS)
 
 let origin: RepeatFixture;
 beforeAll(async () => {
-  // Periodic maintenance stores its progress, so a run that a busy machine delays would differ from its twin.
-  vi.useFakeTimers({ toFake: ['setInterval', 'clearInterval'] });
+  // A run that a busy machine delays would differ from its twin: periodic maintenance stores its progress, and a token
+  // may be judged slow.
+  vi.useFakeTimers({ toFake: ['setInterval', 'clearInterval', 'performance'] });
   origin = await RepeatFixture.start(policyText);
   for (const rule of Object.keys(COSTS))
     await origin.createKeys({ [`${rule}/box`]: 'A256GCM', [`${rule}/tag`]: 'HS256' });
@@ -94,8 +95,8 @@ function comparable(value: unknown): string {
   return JSON.stringify(value, function (name, field) {
     if (TIMES.has(name)) return undefined;
     if (name === 'sha256' && this.kind === 'ciphertext') return undefined;
-    // Either of the two tokens may serve a request.
-    if (name === 'attempts') return field.map(({ outcome }) => outcome);
+    // Either of the two tokens may serve a request. The other confirms the result only if it is free.
+    if (name === 'attempts') return [...new Set(field.map(({ outcome }) => outcome))];
     return field;
   });
 }
