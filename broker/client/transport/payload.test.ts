@@ -82,7 +82,7 @@ it('refuses a cycle', () => {
   expect(() => textOf(claims)).toThrow('without cycles');
 });
 
-it('keeps what JSON can hold', () => {
+it('keeps what JSON can hold', async () => {
   class User {
     id = 1;
   }
@@ -101,7 +101,7 @@ it('keeps what JSON can hold', () => {
   };
   expect(textOf(claims)).toBe(JSON.stringify(claims));
   const values = fc.dictionary(fc.string(), fc.jsonValue());
-  fc.assert(
+  await fc.assert(
     fc.property(values, (value) => textOf(value) === JSON.stringify(value)),
     { seed: 134 },
   );
