@@ -121,7 +121,10 @@ function isInWaitingPeriod(entry: Entry, version: KeyVersion): boolean {
 }
 
 function isRefusalOf({ inputs, detail, reason }: Entry, version: KeyVersion): boolean {
+  const isMarked = detail?.['destructionScheduledAt'] !== undefined;
+  const isMismatch = detail?.['valid'] === false;
+  // A search that cannot start with the default version is logged as if the caller had pinned another.
+  if (isMarked && isMismatch) return isTriedUnnamed(version);
   if (inputs?.['pinned']) return reason === REASON && inputs['pinned'] === version.version;
-  if (!isTriedUnnamed(version)) return false;
-  return detail?.['valid'] === false || detail?.['destructionScheduledAt'] !== undefined;
+  return isTriedUnnamed(version) && (isMismatch || isMarked);
 }
