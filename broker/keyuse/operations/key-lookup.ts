@@ -97,8 +97,10 @@ export class KeyLookup {
       problem: () => keySetProblem(request),
       answer: (use) => {
         const jwks = this.#acceptedJwks(use);
-        const active = this.#parts.catalog.find(use.key, 0);
+        const { catalog } = this.#parts;
+        const active = catalog.find(use.key, 0);
         if (active === undefined || active.hold !== undefined) return { jwks, active: undefined };
+        if (distrustOf(active, catalog) !== undefined) return { jwks, active: undefined };
         return { jwks, active: this.#noteLookup(caller, request, this.#published(use, request)) };
       },
     });
