@@ -86,7 +86,10 @@ describe('a cluster', () => {
   test('a broker that only its own list names does not start, and writes nothing', async () => {
     await change(a, 'add', 'c');
     const list = newHost('d', 'a', 'b', 'c');
-    await expect(all.start('d', { members: () => list })).rejects.toThrow('d is not a member');
+    // The heartbeats refuse it first if they already show the change, and otherwise the journal does.
+    await expect(all.start('d', { members: () => list })).rejects.toThrow(
+      /d is not a member|do not count d as a member/,
+    );
     expect(all.database.content.heartbeats.has('d')).toBe(false);
   });
 
