@@ -41,7 +41,10 @@ it('the recipe stops all signing with a key, and destroys every version of it', 
   const states = async () =>
     (await guide.run(`lastmile keys show ${KEY}`)).printed.match(/(?<=^state: +)\S+/gm);
   await expect.poll(states, { timeout: 60_000, interval: 250 }).toEqual(['destroyed', 'destroyed']);
-  expect(await guide.run(SIGN)).toMatchObject({ code: 1, printed: expect.stringContaining('POLICY_DENIED') });
+  expect(await guide.run(SIGN)).toMatchObject({
+    code: 1,
+    printed: expect.stringContaining('no version of the key is active'),
+  });
   expect((await guide.run(create)).printed).toContain('exists already');
   expect(guide.left()).toEqual([]);
 });
