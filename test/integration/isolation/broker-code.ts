@@ -28,10 +28,11 @@ export const ALWAYS: BrokerCode = {
       'broker/keyuse/certificates/issuance/',
       'certificate-lint certificate-names certificate-profile common-name der issuer ml-dsa subject-key tbs-certificate x509-algorithms',
     ),
-    ...under('broker/cli/', 'command-list program commands/serve input/dashed-files'),
+    ...under('broker/cli/', 'command-list program commands/serve input/command-files input/dashed-files'),
     ...under('broker/cli/shared/', 'caveats common-options confirmations lazy local-tasks'),
     ...under('broker/cli/shared/', 'lost-output output progress root-instance secret-options unused-options'),
-    ...under('broker/cli/shared/', 'table-layout terminal-size'),
+    ...under('broker/cli/shared/', 'output-guard output-target table-layout terminal-size'),
+    'broker/client/agent/core/protected-files',
     'broker/client/default-instance',
     ...under('broker/incident/', 'anomaly/ findings/ reconciliation/'),
     ...under(
