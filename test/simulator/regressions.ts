@@ -154,6 +154,7 @@ export const REGRESSIONS: Readonly<Record<string, string>> = {
 export const RARE_PATHS: Readonly<Record<string, string>> = {
   'no rewrap keeps a stolen data key, also with a restored state':
     '1 report-theft:0:2 backup report-theft report-theft:0:1 restore-state repair rewrap recover-from-theft read',
+  'a rotation can be paused': '1 rotate:0:22 steer-rotation:0:3 status repair',
   'no member rewraps a stolen data key':
     '2 report-theft report-theft:1:1 restart rewrap-anywhere recover-from-theft:1 repair',
   'neither an overlapping rule, a dry run nor an alternative lifts the terms of another rule':
