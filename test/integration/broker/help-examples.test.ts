@@ -88,6 +88,8 @@ const EXAMPLES_ELSEWHERE = [
 
 /** Exits with 1 here, because a development instance accepts none of its standing risks. */
 const CHECK_EXAMPLE = 'lastmile status --check';
+/** Exits with 5 here, because a development instance publishes no CRL. */
+const REVOKE_EXAMPLE = 'lastmile certificates revoke api.pem';
 
 const PRETENDED_ID = '1f0c5a0ec3b1d96bd2f1c7e5a4c3b2a1';
 
@@ -335,6 +337,10 @@ describe('--help examples in a development instance', () => {
         const { code, err } = await runLine(line);
         if (line === CHECK_EXAMPLE) {
           expect([code, err]).toEqual([1, expect.stringMatching(/need a person: .*log-not-witnessed/)]);
+          continue;
+        }
+        if (line.startsWith(REVOKE_EXAMPLE)) {
+          expect([code, err]).toEqual([5, expect.stringContaining('the revocation is recorded')]);
           continue;
         }
         expect([line, code, err.split('\nnext:')[0]]).toEqual([
