@@ -1,5 +1,7 @@
 import { describe, expect, it, vi } from 'vitest';
+import { messageType } from '../proto/codec.ts';
 import { connect, LastmileClient } from './client.ts';
+import { checkFields } from './field-check.ts';
 
 const BYTES = Uint8Array.of(1, 2, 3);
 const LOG = { origin: 'o', leafIndex: 1 };
@@ -106,4 +108,12 @@ describe('the check of fields', () => {
       version: 1,
     });
   });
+});
+
+it("accepts a protobufjs message's own machinery, but no other inherited field", () => {
+  const argument = { fields: { key: true } } as const;
+  const message = messageType('lastmile.v1.ListKeysRequest').create({ keys: ['a'] });
+  expect(() => checkFields('call', message, { fields: { keys: true } })).not.toThrow();
+  expect(() => checkFields('seal', Object.create({ aad: 'row' }), argument)).toThrow('`aad`');
+  expect(() => checkFields('seal', { aad: () => 'row' }, argument)).toThrow('`aad`');
 });

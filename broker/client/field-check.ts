@@ -53,10 +53,16 @@ function checkObject(method: string, value: object, argument: Argument): void {
     const known = Object.hasOwn(argument.fields, name) ? argument.fields[name] : undefined;
     if (known === true) continue;
     const field: unknown = Reflect.get(value, name);
-    if (field === undefined) continue;
+    if (field === undefined || belongsToClass(name, value, field)) continue;
     if (known !== undefined) checkFields(`${method}.${name}`, field, { fields: known });
     else if (!isOfResult(name, value, argument)) throw unknownField(method, name, argument);
   }
+}
+
+/** A class such as a protobufjs message has enumerable methods, and `$type`. */
+function belongsToClass(name: string, value: object, field: unknown): boolean {
+  if (Object.hasOwn(value, name)) return false;
+  return typeof field === 'function' || name === '$type';
 }
 
 function isOfResult(name: string, value: object, { results = [] }: Argument): boolean {
