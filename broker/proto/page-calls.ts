@@ -98,6 +98,24 @@ export interface ApprovalSummary {
   readonly claimedReason: string;
   /** The verified repository and ref of the opening request, if it had them. */
   readonly source?: string;
+  /** The uses spent, and the uses allowed. */
+  readonly used?: number;
+  readonly uses?: number;
+  /** Set if `earlierRejections` has any: `same` if one of them asked for the same thing. */
+  readonly rejectedBefore?: 'same' | 'similar' | undefined;
+}
+
+/** A rejected request that resembles this one, and that this approver may see. */
+export interface EarlierRejection {
+  readonly id: string;
+  /** The approver who rejected it, and when (RFC 3339). */
+  readonly by: string;
+  readonly at: string;
+  readonly reason: string;
+  /** True if it asked for the same thing. Otherwise it only had the same requester, operation and key. */
+  readonly isSame: boolean;
+  /** Who made the rejected request. It may be another requester than this one's. */
+  readonly requester: string;
 }
 
 export type SignedSeats = readonly { readonly approvals: number; readonly groups: readonly string[] }[];
@@ -137,10 +155,13 @@ export interface SignedRequest {
 /** The response to `approvals`. */
 export interface ApprovalList extends SignedIn {
   readonly open: readonly ApprovalSummary[];
-  /** The latest requests that are no longer waiting for votes, newest first. */
+  /** The approved requests and standing grants that have uses left, and so can still be rejected. */
+  readonly approved?: readonly ApprovalSummary[];
+  /** The latest closed requests, newest first. */
   readonly recent: readonly ApprovalSummary[];
   /** Each is false if a limit was reached, so that older requests may be missing from its list. */
   readonly isOpenComplete: boolean;
+  readonly isApprovedComplete?: boolean;
   readonly isRecentComplete: boolean;
 }
 
@@ -159,7 +180,17 @@ export interface ApprovalDetail extends ApprovalSummary {
   /** The canonical document. The passkey signs the SHA-256 of the domain separator and this text. */
   readonly document: string;
   readonly hasAttachment: boolean;
+  /** Why `attachment` would not return the content, as a sentence. */
+  readonly contentGone?: string | undefined;
   readonly canApprove: boolean;
+  /** True if a rejection by this approver would stop the request, whatever their vote. */
+  readonly canReject?: boolean;
+  /** The longest reason that `reject` accepts, in UTF-8 bytes after trimming. */
+  readonly maxReasonBytes?: number;
+  /** The latest few: those with `isSame` first, and then the newest first. */
+  readonly earlierRejections?: readonly EarlierRejection[];
+  /** How many more there are. */
+  readonly moreRejections?: number;
   /** Why this approver cannot approve an open request. */
   readonly whyNot?: string | undefined;
   /** The opening request's verified claims and measurements. They are not signed. */
@@ -177,4 +208,6 @@ export interface AttachedContent {
 /** Answers `reject` (`{ id, reason }`) and `approve` (`id`, a `PasskeyAssertion` and any `contentProof`). */
 export interface VoteResult {
   readonly state: string;
+  /** For a rejection, what it stopped and how many uses were already spent, as sentences. */
+  readonly outcome?: string;
 }
