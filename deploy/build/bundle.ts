@@ -23,9 +23,8 @@ const SINGLE_FILES = [
   'broker/cli/commands/demo/demo-client',
   'broker/cli/commands/demo/tour/tour-client',
   'hsm-adapters/pkcs11/doctor/token-init',
-  ...['approvals', 'enrol', 'release', 'request', 'terms', 'wire'].map(
-    (script) => `broker/api/approver-pages/pages/${script}`,
-  ),
+  'broker/api/approver-pages/pages/approvals',
+  'broker/api/approver-pages/pages/enrol',
 ];
 
 /** @returns the paths of all bundled modules */

@@ -1,6 +1,6 @@
 /** Reads the files of the approvers' pages into memory, while the process may still read files. */
 
-import { readFileSync } from 'node:fs';
+import { readdirSync, readFileSync } from 'node:fs';
 import { stripTypeScriptTypes } from 'node:module';
 
 export interface PageFile {
@@ -9,7 +9,6 @@ export interface PageFile {
 }
 
 const DIRECTORY = new URL('../../approver-pages/pages/', import.meta.url);
-const SCRIPTS = ['approvals', 'enrol', 'release', 'request', 'terms', 'wire'] as const;
 /** In a source checkout the scripts are TypeScript, and their types are stripped here. */
 const EXTENSION = import.meta.url.endsWith('.ts') ? '.ts' : '.js';
 
@@ -26,13 +25,13 @@ export function readPageFiles(): ReadonlyMap<string, PageFile> {
       { type: 'text/css; charset=utf-8', content: readFileSync(new URL('pages.css', DIRECTORY)) },
     ],
   ]);
-  for (const name of SCRIPTS) {
-    const source = readFileSync(new URL(`${name}${EXTENSION}`, DIRECTORY), 'utf8');
+  for (const script of readdirSync(DIRECTORY).filter((file) => file.endsWith(EXTENSION))) {
+    const source = readFileSync(new URL(script, DIRECTORY), 'utf8');
     const content = Buffer.from(EXTENSION === '.ts' ? stripTypeScriptTypes(source) : source);
     const file = { type: 'text/javascript; charset=utf-8', content };
     // The HTML references `.js`, but scripts import each other by their source extension.
-    files.set(`/${name}.js`, file);
-    files.set(`/${name}${EXTENSION}`, file);
+    files.set(`/${script.slice(0, -EXTENSION.length)}.js`, file);
+    files.set(`/${script}`, file);
   }
   return files;
 }
