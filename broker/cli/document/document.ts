@@ -63,6 +63,8 @@ export interface Form {
     readonly placeholder?: string;
     /** Makes the field a menu. `''` is shown as "any". */
     readonly options?: readonly string[];
+    /** Says what is wrong with `value`, and is shown beside the field. */
+    readonly error?: Inline | undefined;
   }[];
 }
 
@@ -106,4 +108,6 @@ export interface Document {
   /** The reasons why the content is incomplete. The renderers put them first. */
   readonly gaps: readonly Text[];
   readonly sections: readonly Section[];
+  /** Gives a long page of the console a row of links to its sections, above the first that has a title. */
+  readonly hasContents?: boolean;
 }

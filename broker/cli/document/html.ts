@@ -8,6 +8,7 @@ import { isShownAsCode, plainText } from './builders.ts';
 import { timelineChart } from './chart.ts';
 import type { Block, Document, Form, Inline, Section } from './document.ts';
 import { formatCount } from './format.ts';
+import { sectionLink } from './links.ts';
 import { html, type Linker, Markup, relative } from './markup.ts';
 import { STYLESHEET } from './stylesheet.ts';
 
@@ -33,9 +34,12 @@ export function contentSecurityPolicy(script?: string): string {
 const LOGO = html`<svg width="22" height="22" viewBox="0 0 22 22" aria-hidden="true"><rect width="22" height="22" rx="6"/><path d="M7 5.5v10.5h5m3 0h.5"/></svg>`;
 
 /** Without `shell`, the page is a report: it has no links, forms or script. */
-export function renderHtml({ title, subtitle, gaps, sections }: Document, shell?: Shell): string {
-  const link: Linker = (href, content) =>
-    shell && href !== undefined ? html`<a href="${relative(shell.address(href))}">${content}</a>` : content;
+export function renderHtml(document: Document, shell?: Shell): string {
+  const { title, subtitle, gaps } = document;
+  const link: Linker = (href, content) => {
+    if (shell === undefined || href === undefined) return content;
+    return html`<a href="${href.startsWith('#') ? href : relative(shell.address(href))}">${content}</a>`;
+  };
   return html`<!doctype html>
 <html lang="en"><head><meta charset="utf-8"><meta name="viewport" content="width=device-width, initial-scale=1">
 <meta http-equiv="Content-Security-Policy" content="${contentSecurityPolicy(shell?.script)}">
@@ -43,7 +47,7 @@ export function renderHtml({ title, subtitle, gaps, sections }: Document, shell?
 <body><header><div><span class="brand">${LOGO}Lastmile</span>${shell?.navigation}</div></header>
 <main id="content"><div class="heading"><div><h1>${title}</h1>${subtitle !== undefined && html`<p>${inline(subtitle, link)}</p>`}</div>${shell?.controls}</div>
 ${gaps.length > 0 && html`<div class="notice warning" role="alert"><strong>This answer is incomplete</strong><ul>${distinctTexts(gaps).map((gap) => html`<li>${inline(gap, link)}</li>`)}</ul></div>`}
-${qualifyAbsences(sections, gaps).map((one) => section(one, link, shell))}</main>
+${body(document, link, shell)}</main>
 ${shell && html`<script>${new Markup(shell.script)}</script>`}</body></html>
 `.source;
 }
@@ -61,9 +65,29 @@ function inline(content: Inline, link: Linker): Markup {
   return link(content.href, content.tone ? html`<span class="badge ${content.tone}">${text}</span>` : text);
 }
 
-function section({ title, blocks, half }: Section, link: Linker, shell?: Shell): Markup {
+function body({ sections, gaps, hasContents }: Document, link: Linker, shell?: Shell): Markup[] {
+  const anchors = shell ? anchorsOf(sections) : [];
+  const parts = qualifyAbsences(sections, gaps).map((one, i) => section(one, anchors[i], link, shell));
+  const first = anchors.findIndex((anchor) => anchor !== undefined);
+  if (!hasContents || first < 0) return parts;
+  const links = sections.map(({ title }, i) => anchors[i] && link(anchors[i], html`${title}`));
+  return parts.toSpliced(first, 0, html`<nav class="contents" aria-label="On this page">${links}</nav>\n`);
+}
+
+/** Of several sections with one title, only the first has an anchor. */
+function anchorsOf(sections: readonly Section[]): (string | undefined)[] {
+  const all = sections.map(({ title = '' }) => sectionLink(title));
+  return all.map((anchor, i) => (anchor !== '#' && all.indexOf(anchor) === i ? anchor : undefined));
+}
+
+function section(
+  { title, blocks, half }: Section,
+  anchor: string | undefined,
+  link: Linker,
+  shell?: Shell,
+): Markup {
   const isBare = title === undefined && blocks.every(({ type }) => type === 'stats' || type === 'notice');
-  return html`<section class="${isBare ? 'bare' : 'card'}${half && ' half'}">${title !== undefined && html`<h2>${title}</h2>`}${blocks.map((block) => renderBlock(block, link, shell))}</section>\n`;
+  return html`<section class="${isBare ? 'bare' : 'card'}${half && ' half'}"${anchor && html` id="${anchor.slice(1)}"`}>${title !== undefined && html`<h2>${title}</h2>`}${blocks.map((block) => renderBlock(block, link, shell))}</section>\n`;
 }
 
 function renderBlock(block: Block, link: Linker, shell?: Shell): Markup {
@@ -94,7 +118,7 @@ function renderBlock(block: Block, link: Linker, shell?: Shell): Markup {
     case 'timeline':
       return timelineChart(block, link);
     case 'form':
-      return html`${shell && form(block)}`;
+      return html`${shell && form(block, link)}`;
     case 'command':
       return html`<div class="command"><p>${inline(block.purpose, link)}</p><div><pre>${shell ? withWholeOptions(visibleCommand(withOptions(block.command, shell.commandOptions))) : lines(visibleCommand(block.command))}</pre>${shell && html`<button type="button" aria-live="polite" hidden>Copy</button>`}</div></div>`;
     case 'details':
@@ -136,15 +160,28 @@ function empty(text: string): Markup {
   return html`<p class="empty">${text}</p>`;
 }
 
-export function form({ action, fields, submit }: Form): Markup {
-  const controls = fields.map(({ name, label, input = 'text', value, placeholder, options }) => {
-    const control = options
-      ? html`<select name="${name}">${options.map((option) => html`<option value="${option}"${option === value && ' selected'}>${option || 'any'}</option>`)}</select>`
-      : html`<input type="${input}" name="${name}" value="${value}" placeholder="${placeholder}" spellcheck="false">`;
-    return input === 'hidden'
-      ? control
-      : html`<label class="${input}"><span>${label}</span>${control}</label>`;
-  });
+export function form({ action, fields, submit }: Form, link: Linker = (_href, content) => content): Markup {
+  const controls = fields.map((one, i) => field(one, `error-${i}`, link));
   const isUpload = fields.some(({ input }) => input === 'file');
   return html`<form action="${relative(action)}"${isUpload && html` method="post" enctype="multipart/form-data"`}>${controls}<button>${submit}</button></form>`;
+}
+
+function field(one: Form['fields'][number], errorId: string, link: Linker): Markup {
+  const { name, label, input = 'text', value, placeholder, options, error } = one;
+  const invalid = error !== undefined && html` aria-invalid="true" aria-describedby="${errorId}"`;
+  const control = options
+    ? html`<select name="${name}"${invalid}>${choices(options, value)}</select>`
+    : html`<input type="${input}" name="${name}" value="${value}" placeholder="${placeholder}" spellcheck="false"${invalid}>`;
+  if (input === 'hidden') return control;
+  const labelled = html`<label class="${input}"><span>${label}</span>${control}</label>`;
+  if (error === undefined) return labelled;
+  return html`<div class="invalid">${labelled}<p class="notice bad" id="${errorId}">${inline(error, link)}</p></div>`;
+}
+
+/** Adds a value that the menu lacks, which would otherwise show as its first choice. */
+function choices(options: readonly string[], value: string | undefined): Markup[] {
+  const all = value === undefined || options.includes(value) ? options : [...options, value];
+  return all.map(
+    (option) => html`<option value="${option}"${option === value && ' selected'}>${option || 'any'}</option>`,
+  );
 }

@@ -28,6 +28,12 @@ export function searchLink({ since, until, ...filter }: Filter): string {
   return viewLink('/search', { ...Object.fromEntries(flat), where, since, until });
 }
 
+/** Returns the address of a section of the same page. It also completes a view's address. */
+export function sectionLink(title: string): string {
+  const words = title.toLowerCase().match(/[a-z\d]+/g) ?? [];
+  return `#${words.join('-')}`;
+}
+
 export function countLink(count: number, filter: Filter): Link {
   return { text: formatCount(count), href: searchLink(filter) };
 }

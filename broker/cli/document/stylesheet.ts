@@ -222,6 +222,20 @@ export const STYLESHEET = css`
     border-radius: 10px;
     box-shadow: 0 8px 24px #0003;
   }
+  .contents {
+    display: flex;
+    flex-wrap: wrap;
+    gap: 6px 8px;
+  }
+  .contents a {
+    padding: 4px 11px;
+    background: var(--card);
+    border: 1px solid var(--line);
+    border-radius: 15px;
+  }
+  section {
+    scroll-margin-top: 12px;
+  }
   .stats {
     display: grid;
     grid-template-columns: repeat(auto-fit, minmax(150px, 1fr));
@@ -425,6 +439,14 @@ export const STYLESHEET = css`
     display: grid;
     gap: 3px;
     flex: 1 1 240px;
+  }
+  .invalid {
+    display: grid;
+    gap: 6px;
+    flex-basis: 100%;
+  }
+  .invalid [aria-invalid] {
+    border-color: var(--bad);
   }
   label span {
     font-size: 12.5px;

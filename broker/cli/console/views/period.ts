@@ -27,7 +27,7 @@ export function periodFields(params: URLSearchParams): Form['fields'] {
 export function withPeriod(href: string, params: URLSearchParams): string {
   const period = String(new URLSearchParams(periodParameters(params)));
   if (period === '' || /[?&](period|since|until)=/.test(href)) return href;
-  return `${href}${href.includes('?') ? '&' : '?'}${period}`;
+  return href.replace(/#|$/, (end) => `${href.includes('?') ? '&' : '?'}${period}${end}`);
 }
 
 /** @throws CliError for an invalid time or an empty period */

@@ -6,6 +6,7 @@ import { LastmileError } from '../../../client/transport/errors.ts';
 import type { ClosedPeriod } from '../../document/activity.ts';
 import { code, notice, paragraph } from '../../document/builders.ts';
 import type { Block, Document } from '../../document/document.ts';
+import { messageText } from '../../document/message.ts';
 import type { Upload } from './upload.ts';
 
 export type ReadClient = Pick<ControlClient, 'admin' | 'audit' | 'approvals'>;
@@ -30,7 +31,10 @@ export async function panel(blocks: () => Promise<readonly Block[]>): Promise<re
     return await blocks();
   } catch (error) {
     if (!(error instanceof LastmileError) || error.reason !== 'POLICY_DENIED') throw error;
-    return [notice('warning', `Not available to your role: ${error.message}`), ...additionBlocks(error)];
+    return [
+      notice('warning', ['Not available to your role: ', messageText(error.message)]),
+      ...additionBlocks(error),
+    ];
   }
 }
 

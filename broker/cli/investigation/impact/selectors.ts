@@ -116,13 +116,17 @@ export async function parseImpactQuery(context: CliContext, flags: SelectorFlags
   return { suspects, since, until, limit, examine, ...(await claimsOf(context, flags)) };
 }
 
-/** Never reads a file. @throws CliError for a name that no entry could contain */
-export function suspectNamed(kind: SuspectKind, text: string): Suspect {
+/**
+ * Never reads a file.
+ * @param field names the option or the form's field in the message
+ * @throws CliError for a name that no entry could contain
+ */
+export function suspectNamed(kind: SuspectKind, text: string, field = `--${kind}`): Suspect {
   const [description, parse] = SUSPECTS[kind];
   const name = parse(text);
   if (name !== undefined) return { kind, name };
   throw usage(
-    `--${kind} takes ${kind === 'ca' || kind === 'credential' ? 'a SHA-256 in hex' : description}, not \`${text}\``,
+    `${field} takes ${kind === 'ca' || kind === 'credential' ? 'a SHA-256 in hex' : description}, not \`${text}\``,
   );
 }
 
