@@ -122,7 +122,7 @@ export interface Limit {
   readonly isOfSubject?: boolean | undefined;
 }
 
-/** A lifetime or calendar limit of the policy. */
+/** A limit of the policy with its rules. Only `limitsAt` also returns rate limits. */
 export interface Budget {
   /** The limit's name, or else the id of its rule. */
   readonly name: string;
@@ -400,6 +400,8 @@ export interface PolicySet extends ApprovalPolicy {
   residencyOf(key: string): KeyPolicy['residency'];
   /** Searches all rules on the first call. */
   budgets(): readonly Budget[];
+  /** Returns the budgets and rate limits that rules enforce at a time, in Unix milliseconds. Searches all rules. */
+  limitsAt(now: number): readonly Budget[];
   readonly guessLimits: readonly GuessLimit[];
   guessLimitOf(key: string): GuessLimit | undefined;
   isCanary(key: string): boolean;

@@ -1,4 +1,4 @@
-/** Collects a policy's lifetime and calendar budgets. */
+/** Collects a policy's limits, each with the rules that enforce it. */
 
 import type { Budget } from '../decision.ts';
 import type { LoadedRule } from '../load/load-rule.ts';
@@ -7,12 +7,23 @@ import { isForEmergencies } from '../terms/emergency.ts';
 
 /** Returns each budget once, however many rules share it. */
 export function budgetsOfRules(rules: readonly LoadedRule[]): Budget[] {
+  const all = limitsOfRules(rules, ({ dynamic }) => dynamic?.observeUntil === undefined);
+  return all.filter(({ limit }) => limit.perMs === undefined);
+}
+
+/** A dry run enforces its limits once it has ended, and an expired rule enforces none. */
+export function limitsEnforcedAt(rules: readonly LoadedRule[], now: number): Budget[] {
+  const isEnforced = ({ dynamic }: LoadedRule): boolean =>
+    (dynamic?.observeUntil ?? 0) <= now && now < (dynamic?.schedule.notAfter ?? Number.POSITIVE_INFINITY);
+  return limitsOfRules(rules, isEnforced).filter((one) => one.rules.length > 0);
+}
+
+function limitsOfRules(rules: readonly LoadedRule[], isEnforced: (rule: LoadedRule) => boolean): Budget[] {
   const budgets = new Map<string, Pick<Budget, 'name' | 'limit'> & { readonly rules: LoadedRule[] }>();
   for (const rule of rules) {
     for (const limit of rule.dynamic?.limits ?? []) {
-      if (limit.perMs !== undefined) continue;
       const budget = budgets.getOrInsert(limit.id, { name: limitName(limit), limit, rules: [] });
-      if (rule.dynamic?.observeUntil === undefined) budget.rules.push(rule);
+      if (isEnforced(rule)) budget.rules.push(rule);
     }
   }
   return [...budgets.values()].map((budget) => ({

@@ -33,7 +33,7 @@ import { PolicyError } from '../source/source-issue.ts';
 import { EvaluationContext } from '../terms/evaluation-context.ts';
 import { admitsCaller } from './admission.ts';
 import { authorityOf } from './authority.ts';
-import { budgetsOfRules } from './budgets.ts';
+import { budgetsOfRules, limitsEnforcedAt } from './budgets.ts';
 import {
   appliesToOperation,
   appliesToPayload,
@@ -202,6 +202,10 @@ class CompiledPolicy implements PolicySet {
   budgets(): readonly Budget[] {
     this.#budgets ??= budgetsOfRules(this.#loaded.rules);
     return this.#budgets;
+  }
+
+  limitsAt(now: number): readonly Budget[] {
+    return limitsEnforcedAt(this.#loaded.rules, now);
   }
 
   pinsOf(rule: string): readonly string[] {

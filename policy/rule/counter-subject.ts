@@ -35,6 +35,18 @@ export function isCounterOfKey({ by }: Pick<Limit, 'by'>, subject: string, key: 
   return true;
 }
 
+/** Returns the workload and the key that a result of `counterSubject` names. Each is empty if it names none. */
+export function partsOfSubject(
+  { by }: { readonly by: string },
+  subject: string,
+): { workload: string; key: string } {
+  if (by === 'workload') return { workload: subject, key: '' };
+  if (by === 'key') return { workload: '', key: subject };
+  if (by !== 'workload-and-key') return { workload: '', key: '' };
+  const [workload = '', key = ''] = subject.split(' ');
+  return { workload, key };
+}
+
 function trustDomainOf(spiffeId: string): string {
   const start = 'spiffe://'.length;
   const end = spiffeId.indexOf('/', start);

@@ -8,6 +8,12 @@ export function limitName({ name, id }: Limit): string {
   return name ?? id.split('/')[0] ?? id;
 }
 
+/** Returns the limit's `per`, such as `1h`, `month` or `life`. */
+export function periodText({ perMs, calendar }: Limit): string {
+  if (calendar !== undefined) return calendar.unit;
+  return perMs === undefined ? 'life' : formatDuration(perMs);
+}
+
 /** Returns, for example, `10000 a month`, `4096 bytes per 1h` or `3 in total`. */
 export function describeRate({ max, unit, perMs, calendar, burst }: Limit): string {
   const amount = unit === 'bytes' ? `${max} bytes` : String(max);

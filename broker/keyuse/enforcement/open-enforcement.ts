@@ -29,7 +29,7 @@ import { loggedGuesses } from './guess-counter.ts';
 import { CarriedCounts } from './rate-limits/carried-counts.ts';
 import { decodeCharges, type LoggedCharge } from './rate-limits/charges.ts';
 import { isExact, SharedLimits } from './rate-limits/cluster/shared-limits.ts';
-import { MemoryLimits } from './rate-limits/memory-limits.ts';
+import { MemoryLimits, type WindowReader } from './rate-limits/memory-limits.ts';
 import { PeriodSelector } from './rate-limits/period-selector.ts';
 import { RefusalLimiter } from './rate-limits/refusal-limiter.ts';
 import { type LoggedUsage, UsageIndex } from './rate-limits/usage-index.ts';
@@ -40,6 +40,7 @@ export interface Enforcement {
   readonly clock: BrokerClock;
   readonly enforcer: Enforcer;
   readonly periods: PeriodSelector;
+  readonly windows: WindowReader;
   /** Call its `forget` when the policy changes, and when this broker stores links. */
   readonly carried: CarriedCounts;
   readonly requests: IdempotencyStores;
@@ -205,6 +206,7 @@ export async function openEnforcement(options: {
   return {
     clock,
     periods,
+    windows: shared ?? own,
     carried,
     enforcer: new Enforcer({
       periods,

@@ -630,6 +630,7 @@ async function assembleCore(
       usage: new BudgetUsage(store),
       carried: services.enforcement.carried,
       periods: services.enforcement.periods,
+      windows: services.enforcement.windows,
       clock: services.enforcement.clock,
       cluster,
       hasActiveVersion: (key) => services.catalog.versions(key).some(({ state }) => state === 'active'),

@@ -365,6 +365,7 @@ export const SHARED_PORTS: Readonly<Record<string, SharedPort>> = {
     oldest: 'local',
     withheld: 'local',
     counters: 'local',
+    subjects: 'local',
     take: ['spend', 'limits itself'],
     giveBack: ['spend', 'proceeds'],
     lease: ['spend', 'limits itself'],

@@ -135,6 +135,14 @@ export class WindowRows {
       .map((row) => ({ counter: String(row['counter']), perMs: Number(row['per_ms']) }));
   }
 
+  /** Returns the subjects that have rows of a limit. */
+  subjects(counter: string, perMs: number): string[] {
+    return this.#store
+      .sql('SELECT DISTINCT subject FROM window_use WHERE per_ms = ? AND counter = ?')
+      .all(perMs, counter)
+      .map((row) => String(row['subject']));
+  }
+
   /** Returns the highest row number ever assigned, or 0. */
   lastNumber(): number {
     return Number(

@@ -1,24 +1,28 @@
-/** Reports what is left of the active policy's budgets, and decides which of their counters are low. */
+/** Reports what is left of the active policy's budgets, which of their counters are low, and which limits are used up. */
 
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import { periodCounter, periodOf } from '../../../../policy/counting/calendar-period.ts';
 import type { Budget, Limit, PolicySet } from '../../../../policy/decision.ts';
-import { isCounterOfKey } from '../../../../policy/rule/counter-subject.ts';
+import { isCounterOfKey, partsOfSubject } from '../../../../policy/rule/counter-subject.ts';
+import { periodText } from '../../../../policy/rule/describe-limit.ts';
 import { matchesPattern } from '../../../../policy/rule/pattern.ts';
 import { Failure } from '../../../common/errors/failure.ts';
 import type { BudgetCounter__Output as Counter } from '../../../proto/gen/lastmile/v1/BudgetCounter.ts';
 import type { Cluster } from '../../../state/cluster/cluster.ts';
 import type { BudgetUsage, SubjectUsage } from '../../../state/tables/budget-usage.ts';
 import type { CarriedCounts } from './carried-counts.ts';
+import type { Charge } from './charges.ts';
+import type { WindowReader } from './memory-limits.ts';
 import type { ChargedPeriod, PeriodSelector } from './period-selector.ts';
 import { isLossWatched, isWatchedBudget, watchedSubjects } from './watched-budgets.ts';
 
 interface BudgetSurveyOptions {
-  readonly policy: () => Pick<PolicySet, 'budgets'>;
+  readonly policy: () => Pick<PolicySet, 'budgets' | 'limitsAt'>;
   readonly usage: BudgetUsage;
-  readonly carried?: Pick<CarriedCounts, 'formerBudgets'>;
+  readonly carried?: Pick<CarriedCounts, 'formerBudgets' | 'withCarried'>;
   readonly periods: Pick<PeriodSelector, 'select'>;
-  readonly clock: { now(): number };
+  readonly windows: WindowReader;
+  readonly clock: { now(): number; steadyNow(): number };
   readonly cluster: Pick<Cluster, 'catchUp'> | undefined;
   readonly hasActiveVersion: (key: string) => boolean;
 }
@@ -52,9 +56,28 @@ export class BudgetSurvey {
     const isStale = !(await this.#catchUp());
     const budgets = this.#options.policy().budgets();
     const selected = budgets.filter(
-      (budget) => isSelected(budget.name) && (key === '' || limitsKey(budget, key)),
+      (budget) => isSelected(budget.name) && (key === '' || budget.rules.some((rule) => namesKey(rule, key))),
     );
     return { ...(await this.#survey(this.#pages(selected, key), () => true, most)), isStale };
+  }
+
+  /**
+   * Lists at most `most` counters of budgets and rate limits that refuse requests now. A counter without a subject
+   * refuses every request under its limit.
+   */
+  async usedUp(
+    isSelected: (name: string) => boolean,
+    most: number,
+    key = '',
+  ): Promise<Counters & { isStale: boolean }> {
+    const isStale = !(await this.#catchUp());
+    const { policy, clock } = this.#options;
+    const selected = policy()
+      .limitsAt(clock.now())
+      .filter(({ name }) => isSelected(name))
+      .map((one) => ({ ...one, rules: one.rules.filter((rule) => key === '' || namesKey(rule, key)) }))
+      .filter(({ rules }) => rules.length > 0);
+    return { ...(await this.#survey(this.#usedUpPages(selected, key), () => true, most, byReset)), isStale };
   }
 
   /** Lists at most `most` low counters, from the local state or replica. */
@@ -79,7 +102,10 @@ export class BudgetSurvey {
     pages: Iterable<readonly Counter[]>,
     keeps: (one: Counter) => boolean,
     most: number,
+    order: (a: Counter, b: Counter) => number = byUrgency,
   ): Promise<Counters> {
+    // The sort is stable, so equal counters stay in the policy's order.
+    const firstOf = (all: Counter[]): Counter[] => all.sort(order).slice(0, most);
     let counters: Counter[] = [];
     let total = 0;
     let until = performance.now() + SLICE_MS;
@@ -87,16 +113,47 @@ export class BudgetSurvey {
       const kept = page.filter(keeps);
       total += kept.length;
       counters.push(...kept);
-      if (counters.length > 2 * most) counters = mostUrgent(counters, most);
+      if (counters.length > 2 * most) counters = firstOf(counters);
       if (performance.now() < until) continue;
       await nextTurn();
       until = performance.now() + SLICE_MS;
     }
-    return { counters: mostUrgent(counters, most), omitted: Math.max(0, total - most) };
+    return { counters: firstOf(counters), omitted: Math.max(0, total - most) };
   }
 
   *#pages(budgets: readonly Budget[], key: string): Generator<readonly Counter[]> {
     for (const budget of budgets) yield* this.#pagesOf(budget, key);
+  }
+
+  *#usedUpPages(limits: readonly Budget[], key: string): Generator<readonly Counter[]> {
+    for (const one of limits) {
+      const { perMs } = one.limit;
+      const pages = perMs === undefined ? this.#pagesOf(one, key) : this.#fullWindows(one, perMs, key);
+      for (const page of pages)
+        yield page.filter(({ left, subject }) => left === 0 && isInRules(one, subject));
+    }
+  }
+
+  /** Asks the counters that decide requests, so it also sees the uses before a restart and under a former name. */
+  *#fullWindows(budget: Budget, perMs: number, key: string): Generator<readonly Counter[]> {
+    const { windows, carried, clock } = this.#options;
+    const { limit } = budget;
+    const forAll: Charge = { limit, subject: '', amount: 1 };
+    const charge = carried?.withCarried(forAll) ?? forAll;
+    const ifFull = (subject: string): Counter[] => {
+      const waitMs = windows.waitMs({ ...charge, subject }, clock.steadyNow());
+      if (waitMs === undefined) return [];
+      const resetsAt = Number.isFinite(waitMs) ? new Date(clock.now() + waitMs).toISOString() : '';
+      return [{ ...unusedCounter(budget, undefined), subject, used: limit.max, left: 0, resetsAt }];
+    };
+    // A cluster holds a window for every subject while a lost member's uses are unknown.
+    const whole = ifFull('');
+    yield whole;
+    if (whole.length > 0) return;
+    const ids = [limit.id, ...(charge.formerWindows ?? [])];
+    for (const subject of new Set(ids.flatMap((id) => windows.subjectsOf(id, perMs, clock.steadyNow())))) {
+      if (key === '' || isCounterOfKey(limit, subject, key)) yield ifFull(subject);
+    }
   }
 
   *#pagesOf(budget: Budget, key: string): Generator<readonly Counter[]> {
@@ -131,19 +188,28 @@ export class BudgetSurvey {
   }
 }
 
-function limitsKey({ rules }: Budget, key: string): boolean {
+function namesKey({ keys }: Budget['rules'][number], key: string): boolean {
   const segments = key.split('/');
-  return rules.some(({ keys }) => keys.some((pattern) => matchesPattern(pattern, segments)));
+  return keys.some((pattern) => matchesPattern(pattern, segments));
+}
+
+/** A counter outlives the place of its workload or key in a rule, and then refuses nobody. */
+function isInRules({ limit, rules }: Budget, subject: string): boolean {
+  const { workload, key } = partsOfSubject(limit, subject);
+  const segments = workload.split('/').slice(2);
+  return rules
+    .filter((rule) => key === '' || namesKey(rule, key))
+    .some(({ workloads }) => workload === '' || workloads.some((one) => matchesPattern(one, segments)));
 }
 
 function unusedCounter({ name, limit }: Budget, period: ChargedPeriod | undefined): Counter {
-  const { by, unit, max, calendar } = limit;
+  const { by, unit, max } = limit;
   return {
     limit: name,
     subject: '',
     by,
     unit,
-    per: calendar?.unit ?? 'life',
+    per: periodText(limit),
     max,
     used: 0,
     left: max,
@@ -162,9 +228,9 @@ function lowShare({ calendar }: Limit, period: ChargedPeriod | undefined, now: n
   return Math.max(LOW_FROM_SHARE, (now - startsAt) / (endsAt - startsAt));
 }
 
-/** The sort is stable, so equal counters stay in the policy's order. */
-function mostUrgent(counters: Counter[], most: number): Counter[] {
-  return counters.sort(byUrgency).slice(0, most);
+/** Lifetime budgets come last, because a pool of one-time keys has thousands that are meant to be used up. */
+function byReset(a: Counter, b: Counter): number {
+  return Number(a.resetsAt === '') - Number(b.resetsAt === '') || byUrgency(a, b);
 }
 
 /** Only the first few counters get an alarm of their own, and that of a lost count is the more severe. */

@@ -28,6 +28,16 @@ export type LimitRefusal = Admission & { readonly ok: false };
 export interface UsageHistory {
   /** Returns the usage in the last `perMs`, oldest first. @throws if it cannot be read */
   usage(counter: string, subject: string, perMs: number, nowMs: number): readonly UsageSpan[];
+  /** Returns the subjects that have such usage. @throws if it cannot be read */
+  subjects(counter: string, perMs: number, nowMs: number): readonly string[];
+}
+
+/** Reads the counters of rate limits, and neither charges nor stores any. */
+export interface WindowReader {
+  /** Returns every subject that may have used a rate limit in its present window. Some may appear twice. */
+  subjectsOf(id: string, perMs: number, nowMs: number): readonly string[];
+  /** Returns the milliseconds until the window admits the charge, or undefined if it does now. */
+  waitMs(charge: Charge, nowMs: number): number | undefined;
 }
 
 export interface MemoryLimitsOptions {
@@ -45,6 +55,7 @@ export interface MemoryLimitsOptions {
 
 interface Counter {
   readonly family: string;
+  readonly subject: string;
   readonly window: SmoothWindow;
 }
 
@@ -58,7 +69,7 @@ interface Plan {
 interface Step {
   readonly charge: Charge;
   readonly plan: Plan;
-  readonly counter: Counter;
+  readonly counter: Pick<Counter, 'window'>;
   readonly before: number;
 }
 
@@ -77,13 +88,13 @@ const RESCAN_AFTER_MS = 1000;
  * evicted. If the table is full, new subjects get BUSY instead of going uncounted. A per-limit cap stops one limit from
  * filling the table.
  */
-export class MemoryLimits {
+export class MemoryLimits implements WindowReader {
   readonly #options: MemoryLimitsOptions;
   readonly #maxSubjectsPerLimit: number;
   readonly #maxSubjects: number;
   readonly #plans = new WeakMap<Limit, Plan>();
   readonly #counters = new Map<string, Counter>();
-  readonly #subjects = new Map<string, number>();
+  readonly #subjects = new Map<string, Set<string>>();
   #evictionCursor: MapIterator<[string, Counter]> = this.#counters.entries();
   #latestMs = Number.NEGATIVE_INFINITY;
   #fullUntilMs = Number.NEGATIVE_INFINITY;
@@ -130,6 +141,17 @@ export class MemoryLimits {
     const now = this.#advance(nowMs);
     const refusal = this.#refusal(this.#steps(charges, now), now);
     return charges.some(isBudget) ? this.#preferBudgetRefusal(refusal, charges) : refusal;
+  }
+
+  subjectsOf(id: string, perMs: number, nowMs: number): string[] {
+    const earlier = this.#historyWithin(perMs, nowMs)?.subjects(id, perMs, nowMs) ?? [];
+    return [...(this.#subjects.get(familyOf(id, perMs)) ?? []), ...earlier];
+  }
+
+  waitMs(charge: Charge, nowMs: number): number | undefined {
+    const now = this.#advance(nowMs);
+    const window = this.#windowToRead(charge.limit.id, charge, now);
+    return this.#waitFor({ charge, plan: this.#plan(charge.limit), counter: { window }, before: 0 }, now);
   }
 
   async #reserveBudgets(
@@ -226,13 +248,13 @@ export class MemoryLimits {
     const { max } = charge.limit;
     const own = counter.window.waitFor(amount, max, plan.burst, nowMs);
     if (charge.formerWindows === undefined) return own;
-    const former = charge.formerWindows.map((id) => this.#formerWindow(id, charge, nowMs));
+    const former = charge.formerWindows.map((id) => this.#windowToRead(id, charge, nowMs));
     const together = counter.window.with(former, nowMs).waitFor(amount, max, undefined, nowMs);
     return together === undefined ? own : Math.max(together, own ?? 0);
   }
 
-  /** Stores no counter, so that a policy change takes no more room in the table. */
-  #formerWindow(id: string, { limit: { perMs = 0 }, subject }: Charge, nowMs: number): SmoothWindow {
+  /** Stores no counter, so that a policy change or a survey takes no more room in the table. */
+  #windowToRead(id: string, { limit: { perMs = 0 }, subject }: Charge, nowMs: number): SmoothWindow {
     const known = this.#counters.get(nameOf(familyOf(id, perMs), subject));
     return known?.window ?? new SmoothWindow(perMs, this.#usage(id, subject, perMs, nowMs), nowMs);
   }
@@ -255,9 +277,9 @@ export class MemoryLimits {
     if (known !== undefined) return known;
     const perMs = limit.perMs!;
     const history = this.#usage(limit.id, subject, perMs, nowMs);
-    const counter = { family, window: new SmoothWindow(perMs, history, nowMs) };
+    const counter = { family, subject, window: new SmoothWindow(perMs, history, nowMs) };
     this.#counters.set(name, counter);
-    this.#subjects.set(family, (this.#subjects.get(family) ?? 0) + 1);
+    this.#subjects.getOrInsertComputed(family, () => new Set()).add(subject);
     return counter;
   }
 
@@ -273,9 +295,8 @@ export class MemoryLimits {
   }
 
   #hasCapacity(family: string): boolean {
-    return (
-      this.#counters.size < this.#maxSubjects && (this.#subjects.get(family) ?? 0) < this.#maxSubjectsPerLimit
-    );
+    const subjects = this.#subjects.get(family)?.size ?? 0;
+    return this.#counters.size < this.#maxSubjects && subjects < this.#maxSubjectsPerLimit;
   }
 
   /** Checks the next `count` counters in round-robin order and evicts the idle ones. */
@@ -289,17 +310,20 @@ export class MemoryLimits {
       const [name, counter] = next.value;
       if (!counter.window.isIdle(this.#latestMs)) continue;
       this.#counters.delete(name);
-      const left = this.#subjects.get(counter.family)! - 1;
-      if (left === 0) this.#subjects.delete(counter.family);
-      else this.#subjects.set(counter.family, left);
+      const subjects = this.#subjects.get(counter.family);
+      subjects?.delete(counter.subject);
+      if (subjects?.size === 0) this.#subjects.delete(counter.family);
     }
   }
 
+  /** Once the process has run for a whole window, all relevant usage is in memory. */
+  #historyWithin(perMs: number, nowMs: number): UsageHistory | undefined {
+    return nowMs - this.#options.startedMs >= perMs ? undefined : this.#options.history;
+  }
+
   #usage(id: string, subject: string, perMs: number, nowMs: number): readonly UsageSpan[] | undefined {
-    // Once the process has run for a whole window, all relevant usage is in memory.
-    if (nowMs - this.#options.startedMs >= perMs) return undefined;
     try {
-      return this.#options.history?.usage(id, subject, perMs, nowMs);
+      return this.#historyWithin(perMs, nowMs)?.usage(id, subject, perMs, nowMs);
     } catch (cause) {
       throw asBusy('limits cannot be read', cause);
     }

@@ -100,6 +100,7 @@ const MAX_REQUESTS = 120_000;
 export class UsageIndex implements UsageHistory {
   readonly #db: DatabaseSync;
   #findStatement: StatementSync | undefined;
+  #subjectsStatement: StatementSync | undefined;
   #size = 0;
   #damage: string | undefined;
   /** Usage not yet written, in the order of `record` calls, which can differ from the log's order. */
@@ -278,6 +279,14 @@ export class UsageIndex implements UsageHistory {
       lastMs: Number(row.last_ms),
       amount: Number(row.amount),
     }));
+  }
+
+  subjects(counter: string, perMs: number, nowMs: number): string[] {
+    this.#subjectsStatement ??= this.#db.prepare(
+      'SELECT DISTINCT subject FROM usage WHERE counter = ? AND per_ms = ? AND last_ms > ?',
+    );
+    const rows = this.#subjectsStatement.all(counter, perMs, Math.floor(nowMs) - perMs);
+    return rows.map((row) => String(row.subject));
   }
 
   /** Yields each budget's total usage according to the audit log. */

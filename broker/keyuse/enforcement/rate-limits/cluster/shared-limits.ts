@@ -24,13 +24,14 @@ import {
   MAX_SUBJECTS,
   type MemoryLimits,
   tooManySubjects,
+  type WindowReader,
 } from '../memory-limits.ts';
 import { Lease, type LeaseContext, type Undo } from './lease.ts';
 import { RowAges } from './row-ages.ts';
 
 interface SharedLimitsOptions {
   /** This broker's own counters, which must also have capacity. Only they enforce `burst`. */
-  readonly own: Pick<MemoryLimits, 'consume' | 'refusal'>;
+  readonly own: Pick<MemoryLimits, 'consume' | 'refusal'> & WindowReader;
   readonly store: StateStore;
   readonly cluster: Cluster;
   /** Returns monotonic milliseconds. */
@@ -48,7 +49,7 @@ export function isExact({ perMs, max }: Limit): boolean {
   return perMs === undefined || max <= EXACT_UP_TO;
 }
 
-export class SharedLimits {
+export class SharedLimits implements WindowReader {
   readonly #options: SharedLimitsOptions;
   readonly #maxSubjects: number;
   readonly #state: ReservationStore;
@@ -150,6 +151,18 @@ export class SharedLimits {
       ...charges.map((charge) => this.#windowRefusal(charge)),
     ];
     return longest(refusals);
+  }
+
+  subjectsOf(id: string, perMs: number, nowMs: number): string[] {
+    return [...this.#options.own.subjectsOf(id, perMs, nowMs), ...this.#replica.subjects(id, perMs)];
+  }
+
+  /** As in `refusal`, leased capacity counts as free. */
+  waitMs(charge: Charge, nowMs: number): number | undefined {
+    const own = this.#options.own.waitMs(charge, nowMs);
+    const shared = this.#windowRefusal(charge);
+    if (shared === undefined) return own;
+    return Math.max(own ?? 0, shared.retryAfterMs ?? Number.POSITIVE_INFINITY);
   }
 
   /** Returns all leases. Call it after the last `consume`. */

@@ -5,10 +5,12 @@ export interface ListBudgetsRequest {
   'name'?: (string);
   'limit'?: (number);
   'key'?: (string);
+  'usedUp'?: (boolean);
 }
 
 export interface ListBudgetsRequest__Output {
   'name': (string);
   'limit': (number);
   'key': (string);
+  'usedUp': (boolean);
 }

@@ -7,6 +7,8 @@ export interface ListBudgetsResponse {
   'omitted'?: (number);
   'isStale'?: (boolean);
   'key'?: (string);
+  'usedUp'?: (boolean);
+  'scoped'?: (boolean);
 }
 
 export interface ListBudgetsResponse__Output {
@@ -14,4 +16,6 @@ export interface ListBudgetsResponse__Output {
   'omitted': (number);
   'isStale': (boolean);
   'key': (string);
+  'usedUp': (boolean);
+  'scoped': (boolean);
 }
