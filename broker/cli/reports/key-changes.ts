@@ -1,6 +1,5 @@
 /** Finds the rotations and rollbacks of keys among the changes, and words a change to a key in one line. */
 
-import type { ClosedPeriod } from '../document/activity.ts';
 import { plainText } from '../document/builders.ts';
 import { formatTime } from '../document/format.ts';
 import { byline } from './blocks.ts';
@@ -10,11 +9,9 @@ export function isRollback({ operation }: Change): boolean {
   return operation === 'Admin.RollBackRotation';
 }
 
-/** Oldest first. */
-export function rotationsIn(changes: readonly Change[], { since, until }: ClosedPeriod): Change[] {
-  return changes
-    .filter(({ time }) => time >= since && time < until)
-    .filter((change) => isRollback(change) || isRotation(change));
+/** Keeps the order. */
+export function rotationsIn(changes: readonly Change[]): Change[] {
+  return changes.filter((change) => change.outcome === 'done' && (isRollback(change) || isRotation(change)));
 }
 
 /** Takes the changes oldest first. Returns the rollbacks, and then the others, each newest first. */

@@ -21,7 +21,7 @@ export function addAuditReport(audit: Command, context: CliContext): void {
   commandsOf(audit, context)('report', {
     summary: 'summarize a period on one page',
     description:
-      'Summarize key use, refused requests, findings, rotations and access changes, and compare them with the period before. Access changes are ranked by danger, and name their authors. Exit code 5 if the report may be incomplete, except for an accepted gap.',
+      'Summarize key use, refused requests, findings, uses without approval, key changes and access changes, and compare them with the period before. Access changes are ranked by danger, and name their authors. Exit code 5 if the report may be incomplete, except for an accepted gap.',
     options: {
       '--since <time>': {
         help: 'start of the period: RFC 3339, or a time ago; default 30d',

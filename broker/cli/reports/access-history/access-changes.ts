@@ -174,11 +174,11 @@ export function isSingleEntry(change: AccessChange): boolean {
 }
 
 /** Returns who made a change, and who proposed and approved it. */
-export function authorsLine(change: AccessChange): Inline {
+export function authorsLine(change: Change & Approved): Inline {
   return [byline(change), approvedText(change)];
 }
 
-function approvedText({ approvedBy, hasUnknownApprovers }: AccessChange): Inline {
+export function approvedText({ approvedBy, hasUnknownApprovers }: Approved): Inline {
   const unknown = hasUnknownApprovers ? ['unknown approvers, whose votes were not read'] : [];
   const names = [...approvedBy.map((id) => code(id)), ...unknown];
   return names.length === 0 ? '' : [', approved by ', joined(names)];

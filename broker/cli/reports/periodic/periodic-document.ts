@@ -1,15 +1,17 @@
 /** Lays out the periodic report as a document. */
 
 import { textsOf } from '../../../audit/history/verdict.ts';
-import { code, notice, paragraph } from '../../document/builders.ts';
+import { code, joined, notice, paragraph } from '../../document/builders.ts';
 import type { Document, Stat, Timeline } from '../../document/document.ts';
 import { formatCount, formatTime } from '../../document/format.ts';
-import { accessChangeBlocks, ranked } from '../access-history/access-changes.ts';
+import { accessChangeBlocks, approvedText, ranked } from '../access-history/access-changes.ts';
 import * as part from '../blocks.ts';
 import { cited, when } from '../blocks.ts';
 import { rollbacksFirst } from '../key-changes.ts';
 import { describeChange } from '../log-records.ts';
+import { describeKeyChange, type KeyChange } from './key-life.ts';
 import type { PeriodicReport } from './periodic.ts';
+import { CAUSES, neededApproval, type UnapprovedUse } from './unapproved-uses.ts';
 
 const ROWS = 8;
 const NONE_READ = 'The entries that were read show none. The accepted gap may hide some.';
@@ -20,6 +22,20 @@ const TOTALS = [
   ['findings', 'Findings'],
   ['accessChanges', 'Access changes'],
 ] as const;
+
+const KEY_CHANGE_COLUMNS = {
+  When: when,
+  Change: describeKeyChange,
+  Reason: ({ reason }: KeyChange) => reason,
+  By: (change: KeyChange) => [part.actor(change), approvedText(change)],
+};
+const UNAPPROVED_COLUMNS = {
+  'First use': when,
+  Workload: ({ workload }: UnapprovedUse) => code(workload),
+  Request: ({ operation, key }: UnapprovedUse) => [operation, ' ', code(key)],
+  Rule: ({ rules }: UnapprovedUse) => joined(rules.map((rule) => code(rule))),
+  Uses: ({ count }: UnapprovedUse) => count,
+};
 
 export function totalsOf({ totals, previous }: PeriodicReport): Stat[] {
   return TOTALS.map(([name, label]) => {
@@ -60,6 +76,21 @@ export function periodicDocument(
     Use: timeline ? [timeline] : [],
     'Busiest workloads': bars(report.workloads),
     'Busiest keys': bars(report.keys),
+    'Uses without approval': part.table(
+      report.unapprovedUses.filter(neededApproval).toReversed(),
+      { ...UNAPPROVED_COLUMNS, Why: ({ cause }) => CAUSES[cause] },
+      report.unreadPolicies.length > 0
+        ? 'Not known, because a policy of the period could not be read.'
+        : none,
+      Infinity,
+    ),
+    'Operations that never needed approval, on keys that did': part.table(
+      report.unapprovedUses.filter((use) => !neededApproval(use)).toReversed(),
+      UNAPPROVED_COLUMNS,
+      '',
+      maxRows,
+    ),
+    Destructions: part.table(report.destructions.toReversed(), KEY_CHANGE_COLUMNS, none, Infinity),
     'Emergency access': table(report.emergencyUses.toReversed(), {
       'First use': when,
       Workload: ({ workload }) => code(workload),
@@ -103,6 +134,7 @@ export function periodicDocument(
       Reason: ({ reason }) => reason,
       By: part.actor,
     }),
+    'Other key changes': table(report.keyChanges.toReversed(), KEY_CHANGE_COLUMNS),
     'Access changes': accessChangeBlocks(ranked(report.accessChanges), none),
   });
   const placed = sections.map((one) => ({ ...one, half: one.blocks[0]?.type === 'bars' }));

@@ -19,7 +19,8 @@ it('says which freezes a restore lost, and counts those that it revived', async 
   await r.freeze('repeated');
   const until = site.now();
 
-  const { news } = await headlineOf([r, a], { since, until }, [], Date.parse(until));
+  const events = { emergencyUses: [], unapprovedUses: [], destructions: [] };
+  const { news } = await headlineOf([r, a], { since, until }, events, Date.parse(until));
   const named = (...names: string[]) => names.map((name) => `workload ${id(name)}`).join(', ');
   expect(news).toEqual([
     `No longer frozen, because a restore lost the freeze: ${named('lost')}.`,

@@ -16,10 +16,19 @@ import { freezeDifferences } from '../access-history/differences.ts';
 import { AccessTimeline } from '../access-history/timeline.ts';
 import type { EmergencyUse } from '../emergency-uses.ts';
 import { byTime, type Change, changesOf, type Finding, findingsOf, type Logs } from '../log-records.ts';
+import { type Destruction, versionOf } from './key-life.ts';
+import { neededApproval, type UnapprovedUse, useText } from './unapproved-uses.ts';
 
 interface Headline {
   readonly tone: 'bad' | 'warning' | 'good';
   readonly text: Text;
+}
+
+/** What the report has found in its period. */
+interface Events {
+  readonly emergencyUses: readonly EmergencyUse[];
+  readonly unapprovedUses: readonly UnapprovedUse[];
+  readonly destructions: readonly Destruction[];
 }
 
 /** A freeze, an unfreeze, or the loss of a freeze in a restore. */
@@ -35,6 +44,13 @@ const LOST = 'lost';
 
 /** The most names in one sentence, and the most verdicts. */
 const MAX_NAMES = 3;
+
+const DESTRUCTION_NEWS: Readonly<Record<Destruction['step'], string>> = {
+  destroyed: 'Destroyed',
+  destroying: 'Destruction begun',
+  scheduled: 'Destruction scheduled',
+  cancelled: 'Destruction cancelled',
+};
 
 const NEWS = {
   anyOf: [
@@ -57,7 +73,7 @@ const NEWS = {
 export async function headlineOf(
   logs: Logs,
   period: ClosedPeriod,
-  emergencyUses: readonly EmergencyUse[],
+  { emergencyUses, unapprovedUses, destructions }: Events,
   now: number,
 ): Promise<{ headline: Headline; containment: SubjectContainment[]; news: string[] }> {
   const changes = (await changesOf(logs, NEWS)).filter(({ outcome }) => outcome === 'done');
@@ -107,6 +123,10 @@ export async function headlineOf(
   ];
   const events = [
     sentence(
+      'Used without approval',
+      unapprovedUses.filter((use) => neededApproval(use) && use.cause !== 'emergency').map(useText),
+    ),
+    sentence(
       'Emergency access was used',
       emergencyUses.map(({ workload, key }) => `${key} by ${workload}`),
     ),
@@ -115,6 +135,7 @@ export async function headlineOf(
       frozen.filter((one) => latest.get(one) === LOST),
     ),
     sentence('Still frozen', frozen.filter(isFrozen)),
+    ...destructionNews(destructions),
     sentence(
       'Frozen, and unfrozen since',
       frozen.filter((one) => latest.get(one) === 'unfreeze'),
@@ -131,6 +152,21 @@ export async function headlineOf(
   const isBad = serious.length + compromised.length > 0 && !isFinished;
   const text = concat([...harm(described), ...verdicts, ...events].filter(Boolean), ' ');
   return { headline: { tone: isBad ? 'bad' : 'warning', text }, containment, news };
+}
+
+/** Names each version once, by its last step in the period. */
+function destructionNews(destructions: readonly Destruction[]): string[] {
+  const last = new Map(destructions.map((one) => [versionOf(one), one]));
+  return Object.entries(DESTRUCTION_NEWS).map(([step, label]) =>
+    sentence(
+      label,
+      [...last].flatMap(([version, one]) => (one.step === step ? version + doubtOf(one) : [])),
+    ),
+  );
+}
+
+function doubtOf({ outcome }: Destruction): string {
+  return outcome === 'unknown' ? ' (outcome not logged)' : '';
 }
 
 /** Oldest first. A restore loses and revives freezes without an entry for each, which only the timeline shows. */

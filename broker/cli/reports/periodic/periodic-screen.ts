@@ -15,8 +15,10 @@ import { SELF_GRANT } from '../access-history/description.ts';
 import { detectorWarnings } from '../blocks.ts';
 import { changeLine, rollbacksFirst } from '../key-changes.ts';
 import { describeChange } from '../log-records.ts';
+import { type Destruction, describeKeyChange } from './key-life.ts';
 import type { PeriodicReport } from './periodic.ts';
 import { totalsOf } from './periodic-document.ts';
+import { CAUSES, neededApproval, type UnapprovedUse, usesText, useText } from './unapproved-uses.ts';
 
 export function periodicScreen(report: PeriodicReport): Screen {
   const [worstNews = report.headline.text, ...otherNews] = report.news;
@@ -66,6 +68,14 @@ export function periodicScreen(report: PeriodicReport): Screen {
       { title: 'What to do', items: [...stepsOf(report)], least: 2 },
       { title: 'Also note', items: isQuiet ? [] : [...otherNews, ...caveats], least: 3 },
       {
+        title: 'Uses without approval, newest first',
+        items: report.unapprovedUses
+          .filter((use) => neededApproval(use) && use.cause !== 'emergency')
+          .toReversed()
+          .map(unapprovedLine),
+      },
+      { title: 'Destructions, newest first', items: report.destructions.toReversed().map(destructionLine) },
+      {
         title: 'Access changes, most dangerous first',
         items: ranked(changes).map(accessLine),
       },
@@ -77,6 +87,7 @@ export function periodicScreen(report: PeriodicReport): Screen {
     summary: [
       ['Period', formatPeriod(report)],
       ...totals,
+      ['Without approval', unapprovedTotal(report)],
       ['New administrators', joined(changes, 'administrators')],
       ['Removed administrators', removedAdministrators(changes)],
       ['New operators', joined(changes, 'operators')],
@@ -91,8 +102,37 @@ export function periodicScreen(report: PeriodicReport): Screen {
       ],
       ['Overdue keys', someOf(report.overdueRotations.keys?.map(({ key }) => key) ?? [])],
     ],
-    details: 'each verdict, finding, refusal, emergency use, rotation and access change',
+    details: 'each verdict, finding, refusal, emergency use, key change and access change',
   };
+}
+
+/** Always has a value, because auditors run the report to ask this. */
+function unapprovedTotal({ unapprovedUses, unreadPolicies, gaps, acceptedGaps }: PeriodicReport): string {
+  const needed = unapprovedUses.filter(neededApproval);
+  const isPartial = gaps.length + acceptedGaps.length > 0;
+  if (needed.length > 0) {
+    const uses = usesText(needed.reduce((all, { count }) => all + count, 0));
+    return `${isPartial ? 'at least ' : ''}${uses} of ${someOf(
+      needed.map(({ key }) => key),
+      2,
+    )}`;
+  }
+  if (unreadPolicies.length > 0) return 'not known: a policy could not be read';
+  const none = isPartial ? 'none in the entries that were read' : 'none';
+  const others = someOf(
+    unapprovedUses.map(({ operation, key }) => `${operation} with ${key}`),
+    2,
+  );
+  return others === '' ? none : `${none}, except what never needed it: ${others}`;
+}
+
+function unapprovedLine(use: UnapprovedUse): string {
+  return `${formatTime(use.time)} ${useText(use)}, under ${someOf(use.rules)}: ${CAUSES[use.cause]}`;
+}
+
+function destructionLine(one: Destruction): string {
+  const what = plainText([formatTime(one.time), ' ', describeKeyChange(one), ', ', authorsLine(one)]);
+  return one.reason === '' ? what : `${what}: ${one.reason}`;
 }
 
 /** Gives one step for each cause, with the command for its first subject. */

@@ -17,16 +17,16 @@ import {
   accessChangesIn,
   cutGaps,
   describeAccess,
-  doneChanges,
   findAccessChanges,
 } from '../access-history/access-changes.ts';
 import type { FoundChange } from '../access-history/description.ts';
 import { emergencyUsesOf } from '../emergency-uses.ts';
-import { rotationsIn } from '../key-changes.ts';
-import { type Change, countsOf, findingsOf, type Logs } from '../log-records.ts';
+import { byTime, type Change, changesOf, countsOf, findingsOf, type Logs } from '../log-records.ts';
 import type { overdueRotations } from '../overdue-rotations.ts';
 import type { ReadPolicy } from '../stored-policy.ts';
+import { keyLifeIn } from './key-life.ts';
 import { headlineOf } from './periodic-headline.ts';
+import { unapprovedUsesOf, unreadPolicyGaps } from './unapproved-uses.ts';
 
 /** Refusals that a legitimate caller meets, or that are the broker's fault. Every other reason counts as misuse. */
 const ROUTINE: readonly string[] = [
@@ -76,7 +76,7 @@ export function addGaps(
   add(report.gapAdvice, advise(blocking));
 }
 
-/** Without `read`, the changes of policies are only as complete as their audit entries. */
+/** Without `read`, the changes of policies are only as complete as their audit entries, and no quorum is known. */
 export async function gatherPeriod(
   logs: Logs,
   period: ClosedPeriod,
@@ -85,7 +85,8 @@ export async function gatherPeriod(
 ) {
   const since = new Date(Math.max(0, 2 * Date.parse(period.since) - Date.parse(period.until))).toISOString();
   const earlier = { since, until: period.since };
-  const changes = await doneChanges(logs, since);
+  const logged = (await changesOf(logs, { since })).sort(byTime);
+  const changes = logged.filter(({ outcome }) => outcome === 'done');
   const ofAccess = await findAccessChanges(logs, since, changes);
   const current = await summarize(logs, period, changes, ofAccess);
   const before = await summarize(logs, earlier, changes, ofAccess);
@@ -108,12 +109,15 @@ export async function gatherPeriod(
       `Refused requests include ${own} for ${OWN_CALLS.join(', ')}, which reports and the console also call.`,
     );
   const emergencyUses = await emergencyUsesOf(logs, period);
-  const { headline, containment, news } = await headlineOf(logs, period, emergencyUses, now);
+  const unapproved = await unapprovedUsesOf(logs, period, read);
+  const keyLife = await keyLifeIn(logs, logged, period);
+  const events = { emergencyUses, ...unapproved, ...keyLife };
+  const { headline, containment, news } = await headlineOf(logs, period, events, now);
   const omissions: Omissions = { gaps: [], acceptedGaps: [], gapAdvice: [] };
   const history = new History(logs);
   addGaps(omissions, await history.gaps({ about: 'report', ...period }), current.totals.uses);
   const accessChanges = await describeAccess(logs, current.accessChanges, read);
-  omissions.gaps.push(...cutGaps(accessChanges));
+  omissions.gaps.push(...cutGaps(accessChanges), ...unreadPolicyGaps(unapproved));
   // A gap of both periods, such as a scope, still allows a comparison of the visible parts.
   const earlierGaps = await history.gaps({ about: 'comparison', ...earlier });
   const missing = [...startsAfter(since), ...messagesOf(earlierGaps)];
@@ -127,8 +131,7 @@ export async function gatherPeriod(
     news,
     ...current,
     accessChanges,
-    rotations: rotationsIn(changes, period),
-    emergencyUses,
+    ...events,
     generatedAt: new Date(now).toISOString(),
     ...omissions,
     notes,
