@@ -20,7 +20,8 @@ import {
   type OpenApprovals,
   UNSETTLED_STATES,
 } from './open-approvals.ts';
-import { appendApprovalEntry, awaitStore } from './refusals.ts';
+import { appendApprovalEntry, awaitStore, REJECTED_DURING_LAST_USE } from './refusals.ts';
+import type { RejectionHistory } from './rejection-history.ts';
 import type { ApprovalQuota } from './request-quota.ts';
 import { EXPIRED_OUTCOME, type Validity, type ValidityOptions } from './validity.ts';
 import type { ApprovalNotifier } from './views/notifier.ts';
@@ -30,6 +31,7 @@ export interface ApprovalCloserOptions extends ValidityOptions {
   readonly approvals: OpenApprovals;
   readonly validity: Validity;
   readonly quota: ApprovalQuota;
+  readonly rejections: RejectionHistory;
   readonly notifier: ApprovalNotifier;
   readonly audit: Pick<AuditLog, 'append'>;
   /** How long a closed approval remains visible. */
@@ -73,15 +75,14 @@ export class ApprovalCloser {
     actor: Actor,
     approver: string | undefined,
   ): Promise<boolean> {
-    const { store, notifier, clock, approvals, quota, audit, others } = this.#options;
+    const { store, notifier, clock, approvals, quota, rejections, audit, others } = this.#options;
     const { row, act } = open;
     const by = approver ?? actor.spiffeId;
     const at = clock.now();
-    const name = JSON.stringify([row.id, outcome, by]);
+    const name = closingName(row.id, outcome, by);
     // In a cluster each broker derives the cooldown from the row, and cannot tell if a last use is in flight.
     let isCounted = others !== undefined;
-    const orIfUsed =
-      others && `it was ${outcome.state} after its last use was taken: nothing more is done under it`;
+    const orIfUsed = others && reasonIfUsed(outcome);
     let isLogged = false;
     const log = async (): Promise<void> => {
       const operation = outcome.state === 'rejected' ? OPERATIONS.reject : OPERATIONS.withdraw;
@@ -104,6 +105,7 @@ export class ApprovalCloser {
       else this.#applyRow(open, found);
       notifier.changed();
       if (isClosed !== true) return false;
+      rejections.add({ ...row, ...outcome, closedBy: by, closedAt: at });
       if (!isCounted) quota.countClosure(act, at, outcome);
       isCounted = true;
       await log();
@@ -115,6 +117,11 @@ export class ApprovalCloser {
       await Promise.allSettled([log()]);
       throw notDurable(`the approval is ${outcome.state}`, error);
     });
+  }
+
+  /** Completes a `close` that has closed its row, if its audit entry is still missing. @throws Failure */
+  async finishClosing(id: string, outcome: ApprovalOutcome, by: string): Promise<void> {
+    await this.#retry(closingName(id, outcome, by));
   }
 
   /** If `step` fails, queues it for `repeat` and rethrows. `name` deduplicates queued steps. */
@@ -130,10 +137,14 @@ export class ApprovalCloser {
 
   /** Retries the queued steps. @throws Failure; the next call resumes the remaining steps */
   async repeat(): Promise<void> {
-    for (const [name, step] of [...this.#unfinished]) {
-      await this.runOrQueueRetry(name, step);
-      this.#options.notifier.changed();
-    }
+    for (const name of [...this.#unfinished.keys()]) await this.#retry(name);
+  }
+
+  async #retry(name: string): Promise<void> {
+    const step = this.#unfinished.get(name);
+    if (step === undefined) return;
+    await this.runOrQueueRetry(name, step);
+    this.#options.notifier.changed();
   }
 
   /** Also drops the approvals from memory, even if the store had already closed them differently. */
@@ -194,7 +205,7 @@ export class ApprovalCloser {
 
   /** Called once a second. @throws Failure BUSY; the next call resumes the unfinished work */
   async run(): Promise<void> {
-    const { store, approvals, validity, notifier, quota, clock, others } = this.#options;
+    const { store, approvals, validity, notifier, quota, rejections, clock, others } = this.#options;
     const isLeader = others?.isLeader ?? true;
     const now = clock.now();
     const all = [...approvals.values()];
@@ -209,10 +220,21 @@ export class ApprovalCloser {
     // After expiry it no longer matters whether the last use is released.
     for (const open of approvals.spent()) if (validity.isCertainlyExpired(open)) approvals.settled(open);
     if (others === undefined && this.#runs++ % PRUNE_INTERVAL_RUNS === 0) {
-      await awaitStore(store.prune(pruningTime(clock) - this.#options.retentionMs));
+      const before = pruningTime(clock) - this.#options.retentionMs;
+      await awaitStore(store.prune(before));
+      rejections.sweep(before);
       quota.sweep(now);
     }
   }
+}
+
+function closingName(id: string, { state, reason }: ApprovalOutcome, by: string): string {
+  return JSON.stringify([id, state, reason, by]);
+}
+
+function reasonIfUsed({ state, reason }: ApprovalOutcome): string {
+  if (state === 'rejected') return `${REJECTED_DURING_LAST_USE}${reason}`;
+  return `it was ${state} after its last use was taken: nothing more is done under it`;
 }
 
 function isReminderDue({ isReminded, isApproved, row, quorum }: OpenApproval, now: number): boolean {

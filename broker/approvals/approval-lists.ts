@@ -10,11 +10,13 @@ import { nearestBranch, seatCount } from '../../policy/rule/seats.ts';
 import type { ApprovalRow, ApprovalStore } from '../state/tables/approval-rows.ts';
 import { type ApprovalPeers, OPEN_STATES, type OpenApproval, type OpenApprovals } from './open-approvals.ts';
 import { awaitStore } from './refusals.ts';
+import type { Rejection, RejectionHistory } from './rejection-history.ts';
 import {
   type ApprovalRequest,
   type ApprovalState,
   parseApprovalRequest,
 } from './request/approval-request.ts';
+import { isPending } from './request/outcome-texts.ts';
 import type { QuorumProgress } from './signatures/tally.ts';
 import type { Validity } from './validity.ts';
 import { type ApprovalView, viewOf } from './views/approval-view.ts';
@@ -30,11 +32,20 @@ interface ListOptions extends FrozenWorkloads {
   readonly approvals: OpenApprovals;
   readonly votes: VoteCheck;
   readonly validity: Validity;
+  readonly rejections: RejectionHistory;
   readonly others: ApprovalPeers | undefined;
 }
 
 /** An approver's id, or a test that selects the requests that another caller may see. */
 export type Viewer = string | ((act: ApprovalRequest) => boolean);
+
+export interface Selection {
+  readonly limit: number;
+  /** Selects only the approvals that were, or were not, announced as approved. */
+  readonly isApproved?: boolean;
+}
+
+type Visibility = (request: Pick<Rejection, 'act' | 'groups'>) => boolean;
 
 export interface RecentDecisions {
   readonly views: readonly ApprovalView[];
@@ -53,15 +64,33 @@ export class ApprovalLists {
     this.#options = options;
   }
 
-  async view(row: ApprovalRow): Promise<ApprovalView> {
-    return (await this.#views([row]))[0]!;
+  /** Only an approver learns of earlier rejections: a requester's could be those of another run. */
+  view(row: ApprovalRow, approver: string | undefined): Promise<ApprovalView> {
+    return this.#view(row, approver === undefined ? () => false : this.#visibleTo(approver));
+  }
+
+  /** Builds the view for a notification, which has only the rejections that all of the request's groups may see. */
+  viewForGroups(row: ApprovalRow): Promise<ApprovalView> {
+    const { groups } = JSON.parse(row.quorum) as Quorum;
+    return this.#view(row, (rejection) => groups.every((group) => rejection.groups.includes(group)));
+  }
+
+  async #view(row: ApprovalRow, maySee: Visibility): Promise<ApprovalView> {
+    const [view] = await this.#views([row], maySee);
+    if (view === undefined) throw new Error('a row has no view');
+    return view;
+  }
+
+  #visibleTo(viewer: Viewer): Visibility {
+    if (typeof viewer !== 'string') return ({ act }) => viewer(act);
+    return (request) => this.#options.votes.mayVoteOn(viewer, request);
   }
 
   /** Builds views under the active policy. A row alone does not show whether the approval has its quorum. */
-  async #views(rows: readonly ApprovalRow[]): Promise<readonly ApprovalView[]> {
+  async #views(rows: readonly ApprovalRow[], maySee: Visibility): Promise<readonly ApprovalView[]> {
     // The common case in `changes`: most changed rows concern other approvers.
     if (rows.length === 0) return [];
-    const { store, approvals, votes, others } = this.#options;
+    const { store, approvals, votes, rejections, others } = this.#options;
     const cast = Map.groupBy(
       await awaitStore(store.votes(rows.map(({ id }) => id))),
       ({ approval }) => approval,
@@ -73,15 +102,16 @@ export class ApprovalLists {
       const progress = open && votes.progress(open, quorum);
       const status = this.#status(row, open, progress);
       const used = row.used - (open?.drawn.length ?? 0);
-      const view = viewOf(
+      const own = viewOf(
         { ...row, used },
         status,
         quorum,
         cast.get(row.id) ?? [],
         progress,
-        open && votes.objections(open),
+        open && votes.lostReasons(open),
         this.#nearestSize(quorum, cast.get(row.id) ?? []),
       );
+      const view = { ...own, ...rejections.of(row, own.act, maySee) };
       return open?.facts === undefined ? view : { ...view, actors: votes.requesters(open).claimSets };
     });
   }
@@ -114,23 +144,23 @@ export class ApprovalLists {
   }
 
   /** Lists the open approvals that `viewer` may see, newest first. */
-  async list(viewer: Viewer, limit: number): Promise<readonly ApprovalView[]> {
+  async list(viewer: Viewer, selection: Selection): Promise<readonly ApprovalView[]> {
     await this.#options.others?.catchUp();
-    return this.#views(await this.#openRows(viewer, limit));
+    return this.#views(await this.#openRows(viewer, selection), this.#visibleTo(viewer));
   }
 
   /** Lists the latest approvals in any state. Incomplete if the scan limit left older rows unread. */
   async history(viewer: Viewer, limit: number): Promise<RecentDecisions> {
     await this.#options.others?.catchUp();
     const { rows, isComplete } = await this.#scan(viewer, limit, () => true);
-    return { views: await this.#views(rows), isComplete };
+    return { views: await this.#views(rows, this.#visibleTo(viewer)), isComplete };
   }
 
-  /** Lists the latest approvals that no longer wait for votes. Incomplete if the scan limit left older rows unread. */
+  /** Lists the latest closed approvals. Incomplete if the scan limit left older rows unread. */
   async recent(approver: string, limit: number): Promise<RecentDecisions> {
     await this.#options.others?.catchUp();
-    const { rows, isComplete } = await this.#scan(approver, limit, ({ state }) => state !== 'open');
-    return { views: (await this.#views(rows)).filter(({ state }) => state !== 'open'), isComplete };
+    const { rows, isComplete } = await this.#scan(approver, limit, ({ state }) => !isPending(state));
+    return { views: await this.#views(rows, this.#visibleTo(approver)), isComplete };
   }
 
   /** Returns the approval only to its requester or to an approver who may vote on it. */
@@ -143,7 +173,7 @@ export class ApprovalLists {
     if (row === undefined || row.openedLeaf === null) return undefined;
     const isTheirs = who.spiffeId !== undefined && parseApprovalRequest(row.act).requester === who.spiffeId;
     const mayVote = who.approver !== undefined && this.#maySee(who.approver, row);
-    return isTheirs || mayVote ? this.view(row) : undefined;
+    return isTheirs || mayVote ? this.view(row, who.approver) : undefined;
   }
 
   /** `who` is an approver's id, or the requester. */
@@ -164,7 +194,8 @@ export class ApprovalLists {
       if (others !== undefined && !signal.aborted) await others.catchUp();
       const seen = notifier.changes;
       const rows = await awaitStore(this.#options.store.changedSince(from, PAGE));
-      const views = await this.#views(rows.filter((row) => this.#maySee(approver, row)));
+      const visible = rows.filter((row) => this.#maySee(approver, row));
+      const views = await this.#views(visible, this.#visibleTo(approver));
       from = rows.at(-1)?.change ?? from;
       if (views.length > 0 || signal.aborted) return { views, cursor: from };
       if (rows.length === 0) await notifier.nextChange(seen, signal);
@@ -185,12 +216,16 @@ export class ApprovalLists {
   }
 
   /** Selects in memory, because reading every open row in one query would block other requests. */
-  async #openRows(viewer: Viewer, limit: number): Promise<readonly ApprovalRow[]> {
-    const { store, approvals, votes } = this.#options;
+  async #openRows(viewer: Viewer, { limit, isApproved }: Selection): Promise<readonly ApprovalRow[]> {
+    const { store, approvals } = this.#options;
+    const maySee = this.#visibleTo(viewer);
+    const selected = [...approvals.values()].filter(
+      (open) => open.isApproved === (isApproved ?? open.isApproved),
+    );
     const rows: ApprovalRow[] = [];
-    for (const open of [...approvals.values()].reverse()) {
+    for (const open of selected.reverse()) {
       if (rows.length >= limit) break;
-      if (!(typeof viewer === 'string' ? votes.mayVoteOn(viewer, open.quorum) : viewer(open.act))) continue;
+      if (!maySee({ act: open.act, groups: open.quorum.groups })) continue;
       const row = await awaitStore(store.find(open.row.id));
       if (row && OPEN_STATES.some((state) => state === row.state) && this.#maySee(viewer, row))
         rows.push(row);

@@ -285,22 +285,25 @@ describe('large approval tables', () => {
   it('listing recently decided approval requests yields to the event loop between database pages', async () => {
     const id = await fixture.ask();
     await fixture.approve(id, 0, 1);
+    await fixture.service.take(approvalRequirement());
     others(1000);
     await fixture.ask(approvalRequirement('still open'));
     const reads = vi.spyOn(ApprovalRows.prototype, 'changedBefore');
     const recent = fixture.service.recent('alice', 1);
     await nextTurn();
     expect(reads).toHaveBeenCalledTimes(1);
-    expect(await recent).toMatchObject({ views: [{ id, state: 'approved' }], isComplete: true });
+    expect(await recent).toMatchObject({ views: [{ id, state: 'used' }], isComplete: true });
     expect(reads).toHaveBeenCalledTimes(6);
     reads.mockRestore();
   });
 
   it("marks an approver's recent decisions as incomplete only if the search hits its row limit before finding the requested number", async () => {
     await fixture.approve(await fixture.ask(), 0, 1);
+    await fixture.service.take(approvalRequirement());
     others(20_000);
     const id = await fixture.ask(approvalRequirement('newest'));
     await fixture.approve(id, 0, 1);
+    await fixture.service.take(approvalRequirement('newest'));
     expect(await fixture.service.recent('alice', 2)).toMatchObject({ views: [{ id }], isComplete: false });
     expect(await fixture.service.recent('alice', 1)).toMatchObject({ views: [{ id }], isComplete: true });
   });

@@ -122,7 +122,7 @@ describe('a two-of-three quorum', () => {
     const again = await failureOf(
       fixture.service.approve(id, 'alice', await more.sign(await fixture.document(id)), alice.voter),
     );
-    expect(again.message).toContain('a different approver');
+    expect(again.message).toContain('each approver votes once');
     const forged = await failureOf(
       fixture.service.approve(id, 'bob', await more.sign(await fixture.document(id)), bob.voter),
     );

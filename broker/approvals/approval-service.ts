@@ -8,7 +8,13 @@ import type { AuditLog, EntryValue } from '../audit/entry/entry.ts';
 import { Failure } from '../common/errors/failure.ts';
 import type { StateWriter } from '../state/tables/writes.ts';
 import { ApprovalCloser, type ApprovalCloserOptions } from './approval-closer.ts';
-import { ApprovalLists, type FrozenWorkloads, type RecentDecisions, type Viewer } from './approval-lists.ts';
+import {
+  ApprovalLists,
+  type FrozenWorkloads,
+  type RecentDecisions,
+  type Selection,
+  type Viewer,
+} from './approval-lists.ts';
 import { ApprovalRequests } from './approval-requests.ts';
 import { type Actor, acceptDraft } from './audit/approval-entries.ts';
 import type { ChangeApprovals } from './governed-change.ts';
@@ -16,6 +22,7 @@ import { type ApprovalUses, type ApprovalUsesOptions, LocalUses } from './local-
 import { LostVotes } from './lost-votes.ts';
 import { type ApprovalPeers, OPEN_STATES, type OpenApproval, OpenApprovals } from './open-approvals.ts';
 import { appendApprovalEntry, awaitStore, REASON_STATE_RESTORED, requireReason } from './refusals.ts';
+import { RejectionHistory } from './rejection-history.ts';
 import type { ApprovalRequest, VoteSignature } from './request/approval-request.ts';
 import type {
   ApprovalRequirement,
@@ -97,6 +104,7 @@ export class ApprovalService implements Approvals, ChangeApprovals {
   readonly #actors: RunActors;
   readonly #jobs: WaitingJobs;
   readonly #votes: VoteCheck;
+  readonly #rejections: RejectionHistory;
   readonly #lists: ApprovalLists;
   readonly #notifier: ApprovalNotifier;
   readonly #closer: ApprovalCloser;
@@ -120,15 +128,17 @@ export class ApprovalService implements Approvals, ChangeApprovals {
     this.#actors = new RunActors(options);
     this.#jobs = new WaitingJobs(options.state);
     this.#votes = new VoteCheck(options, this.#actors);
+    this.#rejections = new RejectionHistory({ ...options, retentionMs: limits.retentionMs });
     const shared = {
       ...options,
+      rejections: this.#rejections,
       approvals: this.#open,
       actors: this.#actors,
       votes: this.#votes,
       validity: new Validity(options),
     };
     this.#lists = new ApprovalLists(shared);
-    this.#notifier = new ApprovalNotifier(options, (row) => this.#lists.view(row));
+    this.#notifier = new ApprovalNotifier(options, (row) => this.#lists.viewForGroups(row));
     const ending = { ...shared, quota, notifier: this.#notifier, retentionMs: limits.retentionMs };
     this.#closer = new ApprovalCloser(ending);
     this.#lostVotes = new LostVotes(ending);
@@ -137,7 +147,7 @@ export class ApprovalService implements Approvals, ChangeApprovals {
     this.#requests = new ApprovalRequests(requests);
     const using = { ...requests, requests: this.#requests };
     this.#using = options.others?.join(using) ?? new LocalUses(using);
-    this.#voting = new VoteHandler({ ...requests, lists: this.#lists });
+    this.#voting = new VoteHandler({ ...requests, lists: this.#lists, uses: this.#using });
   }
 
   /** Checks the state against the audit log and starts serving. Nothing can be approved before this. */
@@ -149,6 +159,7 @@ export class ApprovalService implements Approvals, ChangeApprovals {
         : { problem: undefined, unfounded: 0 };
     this.#stopped = check.problem;
     await this.#votes.waits.interrupted.load();
+    await this.#rejections.load();
     this.#progress = await store.progress();
     await (others === undefined ? this.#load() : others.start(log));
     this.#timer = setInterval(() => void this.tick(), TICK_MS).unref();
@@ -188,7 +199,7 @@ export class ApprovalService implements Approvals, ChangeApprovals {
       });
     }
     this.#timer = undefined;
-    await this.#using.releasePreReserved();
+    await this.#using.releasePreReserved(this.#open.values());
   }
 
   take(approvalRequirement: ApprovalRequirement): Promise<ApprovalUse> {
@@ -262,8 +273,8 @@ export class ApprovalService implements Approvals, ChangeApprovals {
     return this.#votes.approverOf(spiffeId);
   }
 
-  list(viewer: Viewer, { limit = 100 }: { readonly limit?: number } = {}): Promise<readonly ApprovalView[]> {
-    return this.#lists.list(viewer, limit);
+  list(viewer: Viewer, selection: Selection = { limit: 100 }): Promise<readonly ApprovalView[]> {
+    return this.#lists.list(viewer, selection);
   }
 
   history(viewer: Viewer, limit: number): Promise<RecentDecisions> {

@@ -46,7 +46,8 @@ export interface ApprovalUsesOptions extends ApprovalRequestsOptions {
 export interface ApprovalUses extends Pick<Approvals, 'take' | 'revalidateUse'> {
   /** Emergency uses since the broker started, whether or not the operation succeeded. */
   readonly emergencyUses: number;
-  releasePreReserved(): Promise<void>;
+  /** Releases the unassigned pre-reserved uses, at a clean shutdown or once these approvals are closed. */
+  releasePreReserved(all: Iterable<OpenApproval>): Promise<void>;
 }
 
 interface PendingUse {
@@ -364,10 +365,9 @@ export class LocalUses implements ApprovalUses {
       approvals.reopenApproval(open);
   }
 
-  /** Releases the unassigned pre-reserved uses at a clean shutdown. */
-  async releasePreReserved(): Promise<void> {
-    const { approvals, writer, log } = this.#options;
-    for (const open of approvals.values()) {
+  async releasePreReserved(all: Iterable<OpenApproval>): Promise<void> {
+    const { writer, log } = this.#options;
+    for (const open of all) {
       const numbers = open.drawn.splice(0);
       if (numbers.length === 0) continue;
       try {

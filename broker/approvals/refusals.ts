@@ -20,13 +20,15 @@ export const RULE_CHANGED_MESSAGE =
 export const REASON_EXPIRED = 'its time is over';
 export const REASON_USES_ROLLED_BACK = 'somebody else has set its uses back';
 export const REASON_STATE_RESTORED = 'the state was put back';
+/** In a cluster, precedes the approver's reason in the row of an approval whose last use was already reserved. */
+export const REJECTED_DURING_LAST_USE = 'it was rejected after its last use was taken: ';
 
 /** The message for a caller that arrives while the approval is being closed, or just after. */
 export const JUST_CLOSED = 'the approval was closed during your request';
 
 /** Identical for a missing approval and for one that the caller may not see, so that existence is not revealed. */
 const NO_SUCH = 'the approval does not exist, or you may not see it';
-const MAX_REASON_BYTES = 500;
+export const MAX_REASON_BYTES = 500;
 
 export function approvalRequiredFailure(id: string, message: string): Failure {
   return new Failure('APPROVAL_REQUIRED', message, { metadata: { approval: id } });
@@ -115,10 +117,33 @@ export function alreadyClosedFailure({ state, reason }: Pick<ApprovalRow, 'state
   );
 }
 
+/** The failure for a rejection of an approval that something else has closed. */
+export function rejectedTooLateFailure(row: ApprovalRow): Failure {
+  const { state, reason, closedBy, used } = row;
+  if (state === 'rejected') {
+    return new Failure(
+      'REQUEST_INVALID',
+      `the approval is already rejected by \`${closedBy}\`: ${escapeHidden(reason)}`,
+    );
+  }
+  if (state !== 'used') return alreadyClosedFailure(row);
+  const spent = used > 1 ? `, ${used} times` : '';
+  const underWay = reason === '' ? '' : '; only a use that has not reached a token yet is cancelled';
+  return new Failure(
+    'REQUEST_INVALID',
+    `the rejection came too late: the approval is already used${spent}${underWay}`,
+  );
+}
+
 /** @throws Failure REQUEST_INVALID */
 export function requireReason(reason: string): void {
-  if (reason.trim() === '' || Buffer.byteLength(reason) > MAX_REASON_BYTES)
-    throw new Failure('REQUEST_INVALID', 'a reason of at most 500 bytes is required for the audit log');
+  if (reason.trim() === '') throw new Failure('REQUEST_INVALID', 'a reason is required for the audit log');
+  const bytes = Buffer.byteLength(reason);
+  if (bytes <= MAX_REASON_BYTES) return;
+  throw new Failure(
+    'REQUEST_INVALID',
+    `the reason is ${bytes} bytes long in UTF-8, and the limit is ${MAX_REASON_BYTES}: shorten it, and send it again`,
+  );
 }
 
 /** Requires proof that the approver fetched the content, not just its digest. @throws Failure REQUEST_INVALID */

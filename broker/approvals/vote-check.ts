@@ -18,6 +18,7 @@ import {
   type CastVote,
   checkApproverEligibility,
   checkApproverKey,
+  checkUserPresence,
   countingVotes,
   type IsFrozen,
   isThreshold,
@@ -30,8 +31,14 @@ import {
   voteKeyOf,
   waitEndOf,
 } from './signatures/tally.ts';
-import { voteFault } from './signatures/vote-fault.ts';
-import { spkiOf, type VerifiedVote, VoteFormatError, verifyVote } from './signatures/vote-signature.ts';
+import { storedVoteFault, voteFault } from './signatures/vote-fault.ts';
+import {
+  passkeyOriginOf,
+  spkiOf,
+  type VerifiedVote,
+  VoteFormatError,
+  verifyVote,
+} from './signatures/vote-signature.ts';
 import { type WaitingPeriodOptions, WaitingPeriods } from './waiting-periods.ts';
 
 export interface VoteCheckOptions extends WaitingPeriodOptions, Pick<TallyContext, 'hasIssuer'> {
@@ -51,6 +58,7 @@ export class VoteCheck {
   readonly #actors: RunActors;
   /** Verification depends only on the document, key and signature, so this cache never goes stale. */
   readonly #verified = new WeakMap<CastVote, VerifiedVote>();
+  readonly #failed = new WeakSet<CastVote>();
   readonly #spkis = new Map<string, Buffer>();
 
   constructor(options: VoteCheckOptions, actors: RunActors) {
@@ -65,13 +73,23 @@ export class VoteCheck {
       if (this.#verified.has(vote)) continue;
       let verification: VerifiedVote | undefined;
       try {
-        verification = await verifyVote(vote.signature, vote.key, row.act, this.#options.relyingParty);
+        verification = await verifyVote(vote.signature, vote.key, row.act, this.#partyOfStored(vote));
       } catch (error) {
         if (!(error instanceof VoteFormatError)) throw error;
       }
       // Do not cache failures: the relying party's origin may not be known until later.
-      if (verification !== undefined) this.#verified.set(vote, verification);
+      if (verification === undefined) this.#failed.add(vote);
+      else this.#verified.set(vote, verification);
     }
+  }
+
+  /** A vote was checked against the pages' port when it arrived, so it outlasts a port that changes at each start. */
+  #partyOfStored({ signature }: CastVote): RelyingParty | undefined {
+    const party = this.#options.relyingParty;
+    if (party?.hasRandomPort !== true) return party;
+    const page = passkeyOriginOf(signature);
+    if (page?.protocol !== 'https:' || page.hostname !== party.id) return party;
+    return { id: party.id, origins: [page.origin] };
   }
 
   verified(vote: CastVote, verification: VerifiedVote): void {
@@ -123,7 +141,7 @@ export class VoteCheck {
     if (waitSeconds === undefined) return counting;
     const waitMs = waitSeconds * 1000;
     if (reservedAt !== undefined) return counting.filter((vote) => waitEndOf(vote, waitMs) <= reservedAt);
-    const objections = this.objections(open);
+    const objections = this.#objections(open);
     for (const vote of open.votes) {
       if (objections.get(voteKeyOf(vote)) !== undefined) this.waits.restart(vote, waitMs);
     }
@@ -147,7 +165,24 @@ export class VoteCheck {
   }
 
   /** Maps each vote's `voteKeyOf` key to the reason why it does not count, phrased with the approver as its subject. */
-  objections({ votes, act, quorum, facts }: OpenApproval): ReadonlyMap<string, string | undefined> {
+  lostReasons(open: OpenApproval): ReadonlyMap<string, string | undefined> {
+    const objections = this.#objections(open);
+    return new Map(
+      open.votes.map((vote) => {
+        const key = voteKeyOf(vote);
+        return [key, objections.get(key) ?? this.#signatureFault(vote, open.quorum)];
+      }),
+    );
+  }
+
+  #signatureFault(vote: CastVote, quorum: Quorum): string | undefined {
+    const verification = this.#verified.get(vote);
+    if (verification !== undefined) return checkUserPresence(vote, verification, quorum);
+    return this.#failed.has(vote) ? storedVoteFault(vote.signature, this.#partyOfStored(vote)) : undefined;
+  }
+
+  /** Like `lostReasons`, for the reasons that concern the approver and the key, and so restart a waiting period. */
+  #objections({ votes, act, quorum, facts }: OpenApproval): ReadonlyMap<string, string | undefined> {
     const context = this.context();
     const requesters = this.requesters({ act, facts });
     return new Map(

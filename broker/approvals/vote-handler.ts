@@ -7,15 +7,18 @@ import { OPERATIONS as KEY_USES } from '../../policy/operations.ts';
 import type { Quorum } from '../../policy/quorum.ts';
 import { canonicalize } from '../audit/entry/canonical.ts';
 import { Failure } from '../common/errors/failure.ts';
+import type { ApprovalRow } from '../state/tables/approval-rows.ts';
 import type { ApprovalLists } from './approval-lists.ts';
 import type { ApprovalRequestsOptions } from './approval-requests.ts';
 import { type Actor, OPERATIONS, refusalDraft, voteCopyDraft, voteDraft } from './audit/approval-entries.ts';
+import type { ApprovalUses } from './local-uses.ts';
 import type { OpenApproval } from './open-approvals.ts';
 import {
   alreadyClosedFailure,
   appendApprovalEntry,
   awaitStore,
   noSuchApproval,
+  rejectedTooLateFailure,
   requireContent,
   requireFitsInEntry,
   requireReason,
@@ -42,6 +45,7 @@ export interface Voter extends Actor {
 
 interface VotingOptions extends ApprovalRequestsOptions {
   readonly lists: ApprovalLists;
+  readonly uses: Pick<ApprovalUses, 'releasePreReserved'>;
 }
 
 /** The widest possible vote number, used to check that the audit entry will fit. */
@@ -71,7 +75,7 @@ export class VoteHandler {
       const { store, votes, audit, others, requireState } = this.#options;
       requireState();
       if (others !== undefined) await others.catchUp();
-      const open = await this.#requireVotable(this.#options.approvals.get(id), id, by);
+      const open = await this.#requireOpen(id, person, by);
       if (hasAttachment(open.act.content)) requireContent(id, await awaitStore(store.attachment(id)), proof);
       const context = votes.context();
       this.#requireEligible(person, open);
@@ -83,7 +87,7 @@ export class VoteHandler {
         throw new Failure('POLICY_DENIED', `\`${person}\` ${problem}`, { because: 'approval-terms' });
       }
       // Check again: a rejection may have arrived during signature verification.
-      await this.#requireVotable(this.#options.approvals.get(id), id, by);
+      await this.#requireOpen(id, person, by);
       const kept = this.#dated(storedSignature(signature), person, open);
       const draft = (number: number) =>
         voteDraft(id, open.act, by, { number, approver: person, key, signature: kept });
@@ -103,8 +107,19 @@ export class VoteHandler {
       } finally {
         this.#pending.delete(underway);
       }
-      return this.#view(id);
+      return this.#view(id, by.approver);
     });
+  }
+
+  /** A vote that is sent again after a lost response may find the request closed, and learns that it was recorded. */
+  async #requireOpen(id: string, person: string, by: Voter): Promise<OpenApproval> {
+    const { approvals, store } = this.#options;
+    const open = approvals.get(id);
+    if (open !== undefined) return await this.#requireVotable(open, by);
+    const closed = alreadyClosedFailure(await this.#visibleRow(id, by));
+    const cast = await awaitStore(store.votes([id]));
+    if (!cast.some(({ approver, leaf }) => approver === person && leaf !== null)) throw closed;
+    throw alreadyVoted(person, closed.message);
   }
 
   /** @throws Failure POLICY_DENIED if `person` may not vote on this request */
@@ -201,23 +216,38 @@ export class VoteHandler {
     }
   }
 
-  /** Needs no signature: a rejection grants nothing, and a signature could be replayed as a vote. */
+  /**
+   * Any approver in the quorum's groups may reject, even one who may not vote. It needs no signature: a rejection
+   * grants nothing, and a signature could be replayed as a vote. The same rejection succeeds again. @throws Failure
+   */
   reject(id: string, reason: string, by: Voter): Promise<ApprovalView> {
     return this.#auditingRefusals(by, OPERATIONS.reject, id, async () => {
-      const { votes, others, requireState } = this.#options;
+      const { closer, lists, others, requireState } = this.#options;
       requireState();
       requireReason(reason);
       if (others !== undefined) await others.catchUp();
+      const outcome = { state: 'rejected', reason } as const;
       // Include approvals whose last use is in flight, so that releasing that use cannot reopen them.
-      const open = await this.#requireVotable(this.#unsettled(id), id, by);
-      const rejectionReason = checkApproverEligibility(by.approver, open.quorum, open.act, votes.context());
-      if (rejectionReason !== undefined) {
-        throw new Failure('POLICY_DENIED', `\`${by.approver}\` ${rejectionReason}`, {
-          because: 'approval-terms',
-        });
+      const open = this.#unsettled(id);
+      if (open !== undefined) {
+        await this.#requireVotable(open, by);
+        this.#requireUnfrozen(by.approver);
+        if (await this.#close(open, outcome, by, by.approver)) return this.#view(id, by.approver);
       }
-      return this.#end(open, 'rejected', reason, by, by.approver);
+      const row = await this.#visibleRow(id, by);
+      const isRetry = row.state === 'rejected' && row.closedBy === by.approver && row.reason === reason;
+      if (!isRetry) throw rejectedTooLateFailure(row);
+      await closer.finishClosing(id, outcome, by.approver);
+      return lists.view(row, by.approver);
     });
+  }
+
+  /** @throws Failure POLICY_DENIED */
+  #requireUnfrozen(id: string): void {
+    const { policy, isFrozen } = this.#options.votes.context();
+    const approver = policy.approvers.get(id);
+    if (approver !== undefined && !isFrozen(approver)) return;
+    throw new Failure('POLICY_DENIED', `\`${id}\` is frozen`, { because: 'approval-terms' });
   }
 
   /** Withdraws an approval. Only its requester, or for a key use an operator whose role allows it, may do this. */
@@ -236,36 +266,41 @@ export class VoteHandler {
       );
     }
     // A withdrawal also starts a cooldown. Otherwise repeated requests could flood approvers with notifications.
-    return this.#end(open, 'withdrawn', isOperator ? BY_AN_OPERATOR : BY_THE_REQUESTER, by, undefined);
+    const outcome = { state: 'withdrawn', reason: isOperator ? BY_AN_OPERATOR : BY_THE_REQUESTER } as const;
+    if (!(await this.#close(open, outcome, by, undefined))) throw await this.#closedFailure(id);
+    return this.#view(id, undefined);
   }
 
   #unsettled(id: string): OpenApproval | undefined {
     return this.#options.approvals.unsettled(id) ?? this.#options.others?.lastUsed(id);
   }
 
-  async #end(
+  /** Returns false if the approval was closed in another way. The store picks the winner of concurrent closings. */
+  async #close(
     open: OpenApproval,
-    state: 'rejected' | 'withdrawn',
-    reason: string,
+    outcome: { readonly state: 'rejected' | 'withdrawn'; readonly reason: string },
     by: Actor,
     approver: string | undefined,
-  ): Promise<ApprovalView> {
-    const { id } = open.row;
-    // The store picks the winner of concurrent closings. The loser gets the approval's final state.
-    if (!(await this.#options.closer.close(open, { state, reason }, by, approver)))
-      throw await this.#closedFailure(id);
-    return this.#view(id);
+  ): Promise<boolean> {
+    const { closer, uses } = this.#options;
+    if (!(await closer.close(open, outcome, by, approver))) return false;
+    // Otherwise the row would count the uses that were reserved in advance as spent.
+    await uses.releasePreReserved([open]);
+    return true;
   }
 
   /** @throws Failure */
-  async #requireVotable(open: OpenApproval | undefined, id: string, by: Voter): Promise<OpenApproval> {
-    const { store, votes, validity, closer } = this.#options;
-    if (open === undefined) {
-      const row = await awaitStore(store.find(id));
-      if (row === undefined || !votes.mayVoteOn(by.approver, JSON.parse(row.quorum) as Quorum))
-        throw noSuchApproval();
-      throw alreadyClosedFailure(row);
-    }
+  async #visibleRow(id: string, by: Voter): Promise<ApprovalRow> {
+    const { store, votes } = this.#options;
+    const row = await awaitStore(store.find(id));
+    if (row === undefined) throw noSuchApproval();
+    if (!votes.mayVoteOn(by.approver, JSON.parse(row.quorum) as Quorum)) throw noSuchApproval();
+    return row;
+  }
+
+  /** @throws Failure */
+  async #requireVotable(open: OpenApproval, by: Voter): Promise<OpenApproval> {
+    const { votes, validity, closer } = this.#options;
     if (!votes.mayVoteOn(by.approver, open.quorum)) throw noSuchApproval();
     validity.now();
     if (validity.isOver(open)) throw new Failure('REQUEST_INVALID', 'the approval has expired');
@@ -285,10 +320,10 @@ export class VoteHandler {
     return row === undefined ? noSuchApproval() : alreadyClosedFailure(row);
   }
 
-  async #view(id: string): Promise<ApprovalView> {
+  async #view(id: string, approver: string | undefined): Promise<ApprovalView> {
     const row = await awaitStore(this.#options.store.find(id));
     if (row === undefined) throw noSuchApproval();
-    return this.#options.lists.view(row);
+    return this.#options.lists.view(row, approver);
   }
 
   async #auditingRefusals<T>(
@@ -311,9 +346,6 @@ export class VoteHandler {
   }
 }
 
-function alreadyVoted(person: string): Failure {
-  return new Failure(
-    'REQUEST_INVALID',
-    `\`${person}\` has already approved this request: a different approver is needed`,
-  );
+function alreadyVoted(person: string, consequence = 'each approver votes once'): Failure {
+  return new Failure('REQUEST_INVALID', `\`${person}\` has already approved this request: ${consequence}`);
 }

@@ -5,6 +5,7 @@ import { OPERATIONS } from '../../../policy/operations.ts';
 import type { Viewer } from '../../approvals/approval-lists.ts';
 import type { ApprovalService } from '../../approvals/approval-service.ts';
 import type { VoteSignature } from '../../approvals/request/approval-request.ts';
+import { missingContentText } from '../../approvals/request/outcome-texts.ts';
 import type { ApprovalView } from '../../approvals/views/approval-view.ts';
 import type { Voter } from '../../approvals/vote-handler.ts';
 import type { EntryDraft } from '../../audit/entry/entry.ts';
@@ -129,9 +130,9 @@ export function approvalsHandlers(services: ApprovalsServices): ReadonlyMap<stri
     const isOwnContent = OPERATIONS.some((operation) => operation === own?.act.operation);
     const who = isOwnContent ? actorOf(caller) : (await voter(caller, 'GetAttachment')).approver;
     const content = await approvals.attachment(id, who);
-    if (content === undefined)
-      throw new Failure('REQUEST_INVALID', 'the attachment does not exist or you may not see it');
-    return { content };
+    if (content !== undefined) return { content };
+    const view = await approvals.get(id, typeof who === 'string' ? { approver: who } : who);
+    throw new Failure('REQUEST_INVALID', view === undefined ? NOT_FOUND : missingContentText(view));
   });
 
   serve('Approve', async (request, caller) => {
@@ -218,5 +219,7 @@ function wireApproval(view: ApprovalView) {
     keyVersion: view.keyVersion,
     emergency: quorum.emergency,
     leafIndex: view.openedLeaf,
+    earlierRejections: view.earlierRejections,
+    moreRejections: view.moreRejections,
   };
 }

@@ -38,6 +38,9 @@ export interface ChatDetails {
   /** The open seats, in words. */
   readonly stillNeeds?: string | undefined;
   readonly rejectionReason?: string | undefined;
+  /** Who rejected the request that this one repeats, and why. */
+  readonly earlierRejectedBy?: string | undefined;
+  readonly earlierRejectionReason?: string | undefined;
   /** The requester's own claims. */
   readonly ticket?: string | undefined;
   readonly reason?: string | undefined;

@@ -42,6 +42,7 @@ import {
   waitEndOf,
 } from '../signatures/tally.ts';
 import {
+  passkeyOriginOf,
   signatureDigest,
   type VerifiedVote,
   VoteFormatError,
@@ -626,20 +627,6 @@ function asString(value: unknown): string | undefined {
 function timeOf(entry: LoggedValue): number | undefined {
   const at = Date.parse(asString(entry['time']) ?? '');
   return Number.isNaN(at) ? undefined : at;
-}
-
-/** Returns the web origin in a passkey's client data. The auditor must decide whether to trust it. */
-export function passkeyOriginOf(signature: VoteSignature | undefined): URL | undefined {
-  if (signature?.method !== 'webauthn') return undefined;
-  try {
-    const { origin } = JSON.parse(Buffer.from(signature.clientDataJson, 'base64url').toString('utf8')) as {
-      origin: string;
-    };
-    return new URL(origin);
-  } catch (error) {
-    if (error instanceof SyntaxError || error instanceof TypeError) return undefined;
-    throw error;
-  }
 }
 
 /** Returns the `covers` setting under which a request has this content. */

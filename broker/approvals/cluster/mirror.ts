@@ -11,7 +11,7 @@ import { voteIdentityOf } from '../signatures/tally.ts';
 
 type Options = Pick<
   ApprovalRequestsOptions,
-  'approvals' | 'quota' | 'votes' | 'validity' | 'notifier' | 'clock'
+  'approvals' | 'quota' | 'rejections' | 'votes' | 'validity' | 'notifier' | 'clock'
 > & {
   readonly copy: ApprovalRows;
   readonly origin: string;
@@ -71,10 +71,11 @@ export class ApprovalMirror {
 
   #applyRow(row: ApprovalRow): void {
     if (row.openedLeaf === null) return;
-    const { approvals, copy, validity, origin } = this.#options;
+    const { approvals, rejections, copy, validity, origin } = this.#options;
     const known = approvals.get(row.id);
     this.#count(row, known?.act ?? parseApprovalRequest(row.act));
     if (!OPEN_STATES.includes(row.state as 'open')) {
+      rejections.add(row);
       if (known === undefined) return;
       if (row.state !== 'used') known.ending ??= row as ApprovalOutcome;
       approvals.forget(known);

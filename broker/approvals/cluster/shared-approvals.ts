@@ -210,12 +210,13 @@ export class SharedApprovals implements ClusterApprovals {
   }
 
   async run(): Promise<void> {
-    const { clock, retentionMs, quota } = this.#parts;
+    const { clock, retentionMs, quota, rejections } = this.#parts;
     await (this.agreesWithLog ? this.refresh() : this.catchUp());
     this.#copies.sweep();
     const now = clock.now();
     const isDue = this.#runs++ % PRUNE_INTERVAL_RUNS === 0;
     if (isDue) for (const remembering of [quota, this.#mirror]) remembering.sweep(now);
+    if (isDue) rejections.sweep(pruningTime(clock) - retentionMs);
     if (!this.isLeader) return;
     await this.#recount();
     const before = pruningTime(clock) - retentionMs;

@@ -215,14 +215,22 @@ describe('a rejection or withdrawal at one broker', () => {
   });
 
   test.each([
-    ['rejected', (id: string) => c.reject(id)],
-    ['withdrawn', (id: string) => c.service.withdraw(id, { spiffeId: SETTLE })],
+    [
+      'rejected',
+      (id: string) => c.reject(id),
+      'too late: the approval is already used; only a use that has not',
+    ],
+    [
+      'withdrawn',
+      (id: string) => c.service.withdraw(id, { spiffeId: SETTLE }),
+      'already used: it was withdrawn after its last use',
+    ],
   ])(
     'a %s approval stays unusable when another broker gives back the last use, which it had reserved',
-    async (how, end) => {
+    async (_how, end, told) => {
       const id = await approved();
       const out = await b.service.take(ONCE);
-      expect((await failureOf(end(id))).message).toContain(`already used: it was ${how} after its last use`);
+      expect((await failureOf(end(id))).message).toContain(told);
       await b.member.cluster.catchUp();
       expect(out.rejectionReason()?.reason).toBe('APPROVAL_REQUIRED');
       await out.release();

@@ -10,6 +10,8 @@ export interface RelyingParty {
   readonly id: string;
   /** For example `https://approvals.example.org:8445`. */
   readonly origins: readonly string[];
+  /** True if the system picks the pages' port at each start. */
+  readonly hasRandomPort?: boolean;
 }
 
 /** All members are base64url. */

@@ -125,14 +125,26 @@ export function checkApproverEligibility(
 export function checkApproverKey(
   id: string,
   key: ApproverKey,
-  quorum: Pick<Quorum, 'methods'>,
+  quorum: Pick<Quorum, 'methods' | 'each'>,
   { policy, isBrokerHeldKey: isBrokersOwn }: TallyContext,
 ): string | undefined {
-  if (!quorum.methods.includes(key.method))
+  if (!acceptsMethod(quorum, id, key.method, policy)) {
     return `signs with the method ${key.method}, which the rule does not allow`;
+  }
   if (!isEnrolled(id, key, policy)) return 'signs with a key that is not enrolled';
   if (isBrokersOwn(key)) return 'signs with a key in a token that the broker can log in to';
   return undefined;
+}
+
+/** Under `each`, one of the quorums in which the approver votes must accept the method. */
+export function acceptsMethod(
+  { methods, each }: Pick<Quorum, 'methods' | 'each'>,
+  id: string,
+  method: ApproverKey['method'],
+  groups: GroupDirectory,
+): boolean {
+  if (each === undefined) return methods.includes(method);
+  return each.some((one) => isMember(id, one, groups) && one.methods.includes(method));
 }
 
 /** Returns a rejection reason if the signature lacks the user presence or verification that the rule requires. */

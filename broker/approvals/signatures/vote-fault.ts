@@ -10,6 +10,7 @@ import { payloadOf, verifyJws } from './jws.ts';
 import type { RelyingParty } from './passkey.ts';
 import { keyFingerprint, parseSshPublicKey } from './ssh-wire.ts';
 import { sshSignatureOrigin } from './sshsig.ts';
+import { passkeyOriginOf } from './vote-signature.ts';
 
 /** `kind` becomes `signature_fault` in ErrorInfo. `text` completes a sentence that starts with "the signature". */
 interface VoteFault {
@@ -42,6 +43,16 @@ export async function voteFault(
     default:
       return signature satisfies never;
   }
+}
+
+/** Says why a vote that the broker once accepted no longer verifies, with the approver as the subject. */
+export function storedVoteFault(signature: VoteSignature, party: RelyingParty | undefined): string {
+  const page = passkeyOriginOf(signature)?.origin;
+  if (page === undefined || party?.origins.includes(page)) {
+    return 'has a stored signature that does not verify';
+  }
+  if (party === undefined) return "voted with a passkey, but this broker does not serve the approvers' page";
+  return `voted at ${page}, which is not this broker's address for the approvers' page, and must vote again`;
 }
 
 const OTHER_DOCUMENT: VoteFault = {

@@ -54,6 +54,20 @@ export async function verifyVote(
   }
 }
 
+/** Returns the web origin in a passkey's client data. The auditor must decide whether to trust it. */
+export function passkeyOriginOf(signature: VoteSignature | undefined): URL | undefined {
+  if (signature?.method !== 'webauthn') return undefined;
+  try {
+    const { origin } = JSON.parse(Buffer.from(signature.clientDataJson, 'base64url').toString('utf8')) as {
+      origin: string;
+    };
+    return new URL(origin);
+  } catch (error) {
+    if (error instanceof SyntaxError || error instanceof TypeError) return undefined;
+    throw error;
+  }
+}
+
 /** Detaches a JWS payload, because rows and audit entries already hold the document. */
 export function storedSignature(signature: VoteSignature): VoteSignature {
   return signature.method === 'jws' ? { method: 'jws', signature: detached(signature.signature) } : signature;

@@ -8,17 +8,19 @@ import type {
   ApprovalRow,
   ApprovalVoteRow,
 } from '../../state/tables/approval-rows.ts';
+import type { EarlierRejection, EarlierRejections } from '../rejection-history.ts';
 import {
   type ApprovalRequest,
   type ApprovalState,
   parseApprovalRequest,
   type VoteSignature,
 } from '../request/approval-request.ts';
+import { isPending } from '../request/outcome-texts.ts';
 import { type ClaimSet, claimsForApprovers } from '../request/verified-claims.ts';
 import { type QuorumProgress, voteKeyOf } from '../signatures/tally.ts';
 import { keyVersionOf, type RunSource, runSourceOf } from './release-facts.ts';
 
-export interface ApprovalView {
+export interface ApprovalView extends EarlierRejections {
   readonly id: string;
   readonly state: ApprovalState;
   /** Why an open request cannot be used whatever its votes, such as `the requester is frozen`. Otherwise empty. */
@@ -78,7 +80,7 @@ export function viewOf(
   progress: QuorumProgress | undefined,
   objections?: ReadonlyMap<string, string | undefined>,
   neededWhenClosed: number = quorum.approvals,
-): ApprovalView {
+): Omit<ApprovalView, keyof EarlierRejections> {
   const { facts } = row;
   const { counting = [], approvals = 0, openSeats = [], openBranches = [], wait } = progress ?? {};
   const places = new Set(counting.map(voteKeyOf));
@@ -170,6 +172,8 @@ export interface ApprovalNotification {
   readonly approvedBy: readonly string[];
   readonly lostVotes: readonly string[];
   readonly rejectedBy?: string;
+  /** While the request is pending, the latest rejection of the same request. */
+  readonly repeats?: EarlierRejection | undefined;
   /** The requester's own claims, or empty. */
   readonly claimedReason: string;
   readonly ticket: string;
@@ -187,6 +191,7 @@ export function approvalNotificationOf(
   const { act, quorum } = view;
   const voters = votersOf(view);
   const missing = missingSeats(view);
+  const repeats = view.earlierRejections.find(({ isSame }) => isSame);
   return {
     id: `${row.approval}:${row.kind}:${row.at}`,
     kind: row.kind as ApprovalNotificationKind,
@@ -207,6 +212,7 @@ export function approvalNotificationOf(
     approvedBy: voters.filter(({ lost }) => lost === '').map(({ approver }) => approver),
     lostVotes: voters.filter(({ lost }) => lost !== '').map(({ approver }) => approver),
     ...(view.state === 'rejected' && { rejectedBy: view.closedBy }),
+    ...(repeats && isPending(view.state) && { repeats }),
     claimedReason: act.context?.reason ?? view.why,
     ticket: act.context?.ticket ?? '',
     ...(view.waitsUntil !== undefined && { waitsUntil: view.waitsUntil }),

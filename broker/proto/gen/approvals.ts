@@ -12,6 +12,7 @@ import type { ApproveRequest as _lastmile_v1_ApproveRequest, ApproveRequest__Out
 import type { ApproveResponse as _lastmile_v1_ApproveResponse, ApproveResponse__Output as _lastmile_v1_ApproveResponse__Output } from './lastmile/v1/ApproveResponse.ts';
 import type { Confirmation as _lastmile_v1_Confirmation, Confirmation__Output as _lastmile_v1_Confirmation__Output } from './lastmile/v1/Confirmation.ts';
 import type { Confirmed as _lastmile_v1_Confirmed, Confirmed__Output as _lastmile_v1_Confirmed__Output } from './lastmile/v1/Confirmed.ts';
+import type { EarlierRejection as _lastmile_v1_EarlierRejection, EarlierRejection__Output as _lastmile_v1_EarlierRejection__Output } from './lastmile/v1/EarlierRejection.ts';
 import type { GetApprovalRequest as _lastmile_v1_GetApprovalRequest, GetApprovalRequest__Output as _lastmile_v1_GetApprovalRequest__Output } from './lastmile/v1/GetApprovalRequest.ts';
 import type { GetApprovalResponse as _lastmile_v1_GetApprovalResponse, GetApprovalResponse__Output as _lastmile_v1_GetApprovalResponse__Output } from './lastmile/v1/GetApprovalResponse.ts';
 import type { GetAttachmentRequest as _lastmile_v1_GetAttachmentRequest, GetAttachmentRequest__Output as _lastmile_v1_GetAttachmentRequest__Output } from './lastmile/v1/GetAttachmentRequest.ts';
@@ -48,6 +49,7 @@ export interface ProtoGrpcType {
       ApproveResponse: MessageTypeDefinition<_lastmile_v1_ApproveResponse, _lastmile_v1_ApproveResponse__Output>
       Confirmation: MessageTypeDefinition<_lastmile_v1_Confirmation, _lastmile_v1_Confirmation__Output>
       Confirmed: MessageTypeDefinition<_lastmile_v1_Confirmed, _lastmile_v1_Confirmed__Output>
+      EarlierRejection: MessageTypeDefinition<_lastmile_v1_EarlierRejection, _lastmile_v1_EarlierRejection__Output>
       GetApprovalRequest: MessageTypeDefinition<_lastmile_v1_GetApprovalRequest, _lastmile_v1_GetApprovalRequest__Output>
       GetApprovalResponse: MessageTypeDefinition<_lastmile_v1_GetApprovalResponse, _lastmile_v1_GetApprovalResponse__Output>
       GetAttachmentRequest: MessageTypeDefinition<_lastmile_v1_GetAttachmentRequest, _lastmile_v1_GetAttachmentRequest__Output>

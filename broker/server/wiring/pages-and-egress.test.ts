@@ -117,6 +117,20 @@ test('a chat message names the repository, the tag and the key version, as plain
   });
 });
 
+test('a repeat names the rejected request, and only chat gets the approver and, if asked for, the reason', () => {
+  const repeats = { id: 'f'.repeat(32), by: 'carol', reason: 'not our account' };
+  const notice = toNotice({ ...NOTICE, kind: 'opened', repeats }, undefined);
+  expect(JSON.parse(notificationBody(notice)).data.repeats).toBe(repeats.id);
+  expect(notificationBody(notice)).not.toMatch(/carol|our account/);
+  const { text } = chatMessage('slack', notice);
+  expect(text).toMatch(/^A request that was rejected before needs approval again\n/);
+  expect(text).toContain(
+    `Repeats the rejected request: ${repeats.id}\nThat request was rejected by: carol\n`,
+  );
+  expect(text).not.toContain('our account');
+  expect(chatMessage('slack', notice, ['reason']).text).toContain('rejected because: not our account');
+});
+
 test('a notification whose chat details are too long arrives without them', () => {
   const notice = toNotice({ ...NOTICE, claimedReason: 'x'.repeat(MAX_NOTIFICATION_BYTES) }, undefined);
   expect(parseNotification(serializeNotification(notice))).toEqual({ ...notice, chat: undefined });

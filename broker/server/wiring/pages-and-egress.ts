@@ -50,7 +50,7 @@ export function openPagesAndEgress(
   // With port 0, the origin is unknown until the socket is bound.
   const known = pages?.publicPort ?? pages?.address.port ?? 0;
   if (pages !== undefined && known !== 0) origins.push(httpsOrigin(pages.name, known));
-  const party = pages && { id: pages.name, origins };
+  const party = pages && { id: pages.name, origins, hasRandomPort: known === 0 };
   const listeners = new BoundedMap<string, (destination: string) => void>(DEFAULT_RETRIES.maxQueued);
   const egressReloader = new EgressReloader(config, {
     queueDirectory: statePath(config.state, 'egressQueue'),
@@ -138,6 +138,7 @@ export function toNotice(notice: ApprovalNotice, pagesOrigin: string | undefined
       needed: notice.approvalsNeeded,
       ...(notice.openSeats === undefined ? {} : { openSeats: notice.openSeats }),
       ...(notice.waitsUntil === undefined ? {} : { waitsUntil: notice.waitsUntil }),
+      ...(notice.repeats === undefined ? {} : { repeats: notice.repeats.id }),
       groups: notice.groups.join(' '),
       emergency: notice.isEmergency,
       ...(pagesOrigin === undefined ? {} : { url: approvalUrl(pagesOrigin, notice.approval) }),
@@ -148,6 +149,8 @@ export function toNotice(notice: ApprovalNotice, pagesOrigin: string | undefined
       rejectedBy: notice.rejectedBy,
       stillNeeds: notice.stillNeeds,
       rejectionReason: notice.rejectedBy && notice.reason,
+      earlierRejectedBy: notice.repeats?.by,
+      earlierRejectionReason: notice.repeats?.reason,
       ticket: notice.ticket,
       reason: notice.claimedReason,
     },

@@ -134,6 +134,7 @@ export const SHARED_PORTS: Readonly<Record<string, SharedPort>> = {
     changedSince: 'local',
     changedBefore: 'local',
     closedSince: 'local',
+    rejected: 'local',
     openedSince: 'local',
     lastChange: 'local',
     attachment: 'local',

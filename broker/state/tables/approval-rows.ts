@@ -22,7 +22,12 @@ export type ClaimSet = {
 };
 
 /** The unsigned facts about the request that opened an approval. */
-export type OpeningFacts = { readonly claimSets: readonly ClaimSet[]; readonly digest?: string };
+export type OpeningFacts = {
+  readonly claimSets: readonly ClaimSet[];
+  readonly digest?: string;
+  /** The hash of a proposed policy whose text is attached, and so is deleted when the request closes. */
+  readonly proposed?: string;
+};
 
 /** One approval request. The row is not authoritative: the signatures and the audit log are. */
 export interface ApprovalRow extends UseCount {
@@ -148,6 +153,11 @@ export class ApprovalRows {
 
   closedSince(state: string, at: number): readonly ApprovalRow[] {
     return this.#rows('state = ? AND closed_at >= ? ORDER BY closed_at', state, at);
+  }
+
+  /** Returns the rejected approvals, and the expired ones whose reason starts with `prefix`. */
+  rejected(prefix: string): readonly ApprovalRow[] {
+    return this.#rows(`state = 'rejected' OR state = 'expired' AND instr(reason, ?) = 1`, prefix);
   }
 
   /** Returns the approvals requested at or after `at`, in any state, oldest first. */

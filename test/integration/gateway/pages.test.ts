@@ -149,8 +149,15 @@ describe('the approver pages', () => {
     expect(body).not.toMatch(/<script>|\son[a-z]+=|style=/);
   });
 
+  test('serves a page whose link has a query string', async () => {
+    for (const path of ['/', '/enrol']) {
+      const { body } = await ask(path);
+      expect(await ask(`${path}?utm_source=mail&a=/b?c`)).toMatchObject({ status: 200, body });
+    }
+  });
+
   test('rejects other paths and methods', async () => {
-    for (const path of ['/../../package.json', '/index.html', '/wire', '//', '/api/approvals', '/?x']) {
+    for (const path of ['/../../package.json', '/index.html', '/wire', '//', '/api/approvals', '/x?/']) {
       expect([path, (await ask(path)).status]).toEqual([path, 404]);
     }
     expect((await ask('/', { method: 'PUT' })).status).toBe(405);

@@ -145,7 +145,7 @@ describe('a proposed policy', () => {
     });
     expect(await approve(instance, alice, proposed.approval)).toMatchObject({ code: 0 });
     const twice = await approve(instance, alice, proposed.approval);
-    expect([twice.code, twice.err]).toEqual([1, expect.stringContaining('a different approver is needed')]);
+    expect([twice.code, twice.err]).toEqual([1, expect.stringContaining('each approver votes once')]);
     expect((await refusal(activate(proposed.policyHash))).metadata['approval']).toBe(proposed.approval);
 
     // The audited vote signs this approval request, so it is invalid for the rival proposal.

@@ -208,7 +208,7 @@ test('an approver cannot vote again with a second passkey', async () => {
   // Load the page before the first vote, so that it still has the button.
   await signIn(second, `${origin}/#${id}`);
   await press(first, 'Approve with your passkey', 'Your approval is recorded. The request needs more');
-  await press(second, 'Approve with your passkey', 'a different approver is needed');
+  await press(second, 'Approve with your passkey', 'each approver votes once');
   expect((await fixture.service.get(id, { spiffeId: SETTLE }))?.approvals).toBe(1);
   expect(await ask()).toBe(id);
 });
@@ -273,7 +273,7 @@ test('a passkey assertion cannot be reused for another request, a second vote or
     403,
     expect.stringContaining('not over the exact bytes of this approval request'),
   ]);
-  expect(await post('approve', {})).toEqual([400, expect.stringContaining('a different approver')]);
+  expect(await post('approve', {})).toEqual([400, expect.stringContaining('each approver votes once')]);
   expect(await post('sign-in', {})).toEqual([403, expect.stringContaining('not enrolled')]);
   expect((await fixture.service.get(other, { spiffeId: SETTLE }))?.approvals).toBe(0);
 });

@@ -5,8 +5,14 @@ import { describeBranches } from '../../../../policy/rule/describe-quorum.ts';
 import { seatsMet, wouldFillSeat } from '../../../../policy/rule/seats.ts';
 import { TOO_LATE } from '../../../approvals/approval-lists.ts';
 import type { ApprovalService } from '../../../approvals/approval-service.ts';
+import { MAX_REASON_BYTES } from '../../../approvals/refusals.ts';
 import { describeRequester, hasAttachment, reasonText } from '../../../approvals/request/approval-request.ts';
-import { checkApproverEligibility, type IsFrozen } from '../../../approvals/signatures/tally.ts';
+import { isPending, missingContentText, rejectionText } from '../../../approvals/request/outcome-texts.ts';
+import {
+  acceptsMethod,
+  checkApproverEligibility,
+  type IsFrozen,
+} from '../../../approvals/signatures/tally.ts';
 import { type ApprovalView, missingSeats, votersOf } from '../../../approvals/views/approval-view.ts';
 import type { Voter } from '../../../approvals/vote-handler.ts';
 import type { ApprovalDetail, ApprovalSummary, SignedRequest } from '../../../proto/page-calls.ts';
@@ -20,7 +26,7 @@ interface ApprovalDeskOptions {
 }
 
 const RECENT_DECISIONS = 10;
-const MAX_OPEN = 100;
+const MAX_LISTED = 100;
 
 export function createPageApprovals({ service, policy, isFrozen }: ApprovalDeskOptions): PageApprovals {
   const summary = (view: ApprovalView, approver: string): ApprovalSummary => ({
@@ -37,18 +43,15 @@ export function createPageApprovals({ service, policy, isFrozen }: ApprovalDeskO
     waitsUntil: view.waitsUntil,
     fillsNoSeat: fillsNoSeat(view, approver, policy()),
     blocked: view.blocked,
-    vote:
-      view.state === 'rejected' && view.closedBy === approver
-        ? 'reject'
-        : // No vote counts once the request is closed.
-          view.votes.some((vote) => vote.approver === approver && (vote.counts || view.state !== 'open'))
-          ? 'approve'
-          : 'none',
+    vote: voteOf(view, approver),
     state: view.state,
     openedAt: view.openedAt,
     claimedReason: view.act.context?.reason ?? view.why,
     source: ['repository', 'project_path', 'ref'].flatMap((name) => view.claims?.[name] ?? []).join(' '),
     isEmergency: view.quorum.emergency,
+    used: view.used,
+    uses: view.act.uses,
+    rejectedBefore: rejectionMark(view),
   });
   // This only hides the button. The service repeats the check when it receives a vote.
   const eligibility = (
@@ -65,20 +68,28 @@ export function createPageApprovals({ service, policy, isFrozen }: ApprovalDeskO
         { ...view.act, claimSets: view.actors ?? [] },
         context,
       ) ??
-      (view.quorum.methods.includes('webauthn')
+      (acceptsMethod(view.quorum, approver, 'webauthn', policy())
         ? undefined
         : 'must use the command line, because the rule does not accept passkeys');
     return { canApprove: reason === undefined, whyNot: reason && `${approver} ${reason}` };
   };
   return {
     list: async ({ approver }) => {
-      const open = await service.list(approver, { limit: MAX_OPEN + 1 });
+      // Each kind has its own limit, so that neither can push the other off the list.
+      const limit = MAX_LISTED + 1;
+      const waiting = await service.list(approver, { limit, isApproved: false });
+      const granted = await service.list(approver, { limit, isApproved: true });
       const recent = await service.recent(approver, RECENT_DECISIONS);
+      // A request can be approved between the two queries, and the votes can differ from what was announced.
+      const listed = [...waiting.slice(0, MAX_LISTED), ...granted.slice(0, MAX_LISTED)];
+      const views = [...new Map(listed.map((view) => [view.id, view])).values()];
+      const inState = (state: string): ApprovalSummary[] =>
+        views.filter((view) => view.state === state).map((view) => summary(view, approver));
       return {
-        open: open
-          .slice(0, MAX_OPEN)
-          .flatMap((view) => (view.state === 'open' ? summary(view, approver) : [])),
-        isOpenComplete: open.length <= MAX_OPEN,
+        open: inState('open'),
+        isOpenComplete: waiting.length < limit,
+        approved: inState('approved'),
+        isApprovedComplete: granted.length < limit,
         recent: recent.views.map((view) => summary(view, approver)),
         isRecentComplete: recent.isComplete,
       };
@@ -96,17 +107,54 @@ export function createPageApprovals({ service, policy, isFrozen }: ApprovalDeskO
           closeReason: reasonText(view.reason),
           document: signedDocument(view),
           hasAttachment: hasAttachment(view.act.content),
+          contentGone: contentGone(view),
+          canReject: isPending(view.state),
+          maxReasonBytes: MAX_REASON_BYTES,
+          earlierRejections: view.earlierRejections,
+          moreRejections: view.moreRejections,
           claims: view.claims,
           digest: view.digest,
           ...eligibility(view, approver),
         }
       );
     },
-    attachment: ({ approver }, id) => service.attachment(id, approver),
+    attachment: async ({ approver }, id) => {
+      const content = await service.attachment(id, approver);
+      if (content !== undefined) return content;
+      const view = await service.get(id, { approver });
+      return view && sentence(missingContentText(view));
+    },
     approve: async (person, id, signature, contentProof) =>
       (await service.approve(id, person.approver, signature, voter(person), contentProof)).state,
-    reject: async (person, id, reason) => (await service.reject(id, reason, voter(person))).state,
+    reject: async (person, id, reason) => {
+      const { state, used, act } = await service.reject(id, reason, voter(person));
+      return { state, outcome: sentence(rejectionText(used, act.uses)) };
+    },
   };
+}
+
+function voteOf({ state, closedBy, votes }: ApprovalView, id: string): ApprovalSummary['vote'] {
+  if (state === 'rejected' && closedBy === id) return 'reject';
+  // No vote counts once the request is closed.
+  const hasApproved = votes.some(({ approver, counts }) => approver === id && (counts || state !== 'open'));
+  return hasApproved ? 'approve' : 'none';
+}
+
+function rejectionMark({
+  state,
+  earlierRejections: [first],
+}: ApprovalView): ApprovalSummary['rejectedBefore'] {
+  if (first === undefined || !isPending(state)) return undefined;
+  return first.isSame ? 'same' : 'similar';
+}
+
+function contentGone(view: ApprovalView): string | undefined {
+  if (isPending(view.state) || !hasAttachment(view.act.content)) return undefined;
+  return sentence(missingContentText(view));
+}
+
+function sentence(text: string): string {
+  return `${text.charAt(0).toUpperCase()}${text.slice(1)}.`;
 }
 
 /** Does not compile if the document has a member that the page does not know. */

@@ -77,7 +77,7 @@ beforeEach(() => {
       noted(id === 'a1' ? Buffer.from('content') : undefined, 'attachment', approver, id),
     approve: async ({ approver }, id, signature, contentProof) =>
       noted('open', 'approve', approver, id, signature, contentProof),
-    reject: async ({ approver }, id, reason) => noted('rejected', 'reject', approver, id, reason),
+    reject: async ({ approver }, id, reason) => noted({ state: 'rejected' }, 'reject', approver, id, reason),
   };
   pages = new ApproverPages({
     signIns: new SignIns({
@@ -156,7 +156,15 @@ describe('a signed-in approver', () => {
         isRecentComplete: false,
       },
     });
-    expect(await call('approval', { id: 'a1' }, secret)).toEqual({ ok: true, body: DETAIL });
+    expect(await call('approval', { id: 'a1' }, secret)).toEqual({
+      ok: true,
+      body: {
+        ...DETAIL,
+        approver: 'bob',
+        credentialIds: [bob.credentialId],
+        signedInUntil: expect.any(String),
+      },
+    });
     expect(await call('approval', { id: 'a2' }, secret)).toMatchObject({ reason: 'not-found' });
     expect(await call('attachment', { id: 'a1' }, secret)).toEqual({
       ok: true,

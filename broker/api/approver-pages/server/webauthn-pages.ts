@@ -1,19 +1,21 @@
 /** Handles the API calls of the approvers' pages: sign-in, listing approvals, and voting. */
 
 import type { Approver } from '../../../../policy/quorum.ts';
+import { requireReason } from '../../../approvals/refusals.ts';
 import type { VoteSignature } from '../../../approvals/request/approval-request.ts';
 import { Failure } from '../../../common/errors/failure.ts';
 import type { Log } from '../../../common/telemetry/log.ts';
-import type {
-  ApprovalDetail,
-  ApprovalList,
-  AttachedContent,
-  PageCall,
-  PageResponse,
-  PasskeyAssertion,
-  SignedIn,
-  SignInChallenge,
-  VoteResult,
+import {
+  type ApprovalDetail,
+  type ApprovalList,
+  type AttachedContent,
+  MAX_PAGE_BODY_BYTES,
+  type PageCall,
+  type PageResponse,
+  type PasskeyAssertion,
+  type SignedIn,
+  type SignInChallenge,
+  type VoteResult,
 } from '../../../proto/page-calls.ts';
 import { type SignIn, SignInRefused, type SignIns } from './webauthn-sign-in.ts';
 
@@ -25,11 +27,12 @@ export interface SignedInApprover {
 
 /** The approval operations available to the pages. Each is limited to the approvals that the approver may see. */
 export interface PageApprovals {
-  /** Returns the open approvals that this approver may vote on, and the latest decisions under the same rules. */
+  /** Returns the requests that this approver can still approve or reject, and the latest closed ones. */
   list(person: SignedInApprover): Promise<Omit<ApprovalList, keyof SignedIn>>;
   /** Returns undefined if the approval does not exist or this approver may not see it. */
   get(person: SignedInApprover, id: string): Promise<ApprovalDetail | undefined>;
-  attachment(person: SignedInApprover, id: string): Promise<Uint8Array | undefined>;
+  /** Returns the content, or why the broker does not have it, or undefined like `get`. */
+  attachment(person: SignedInApprover, id: string): Promise<Uint8Array | string | undefined>;
   /** Verifies against the broker's copy of the request. Resolves to the state once audited. @throws Failure */
   approve(
     person: SignedInApprover,
@@ -38,7 +41,7 @@ export interface PageApprovals {
     contentProof: string,
   ): Promise<string>;
   /** A rejection is final. @throws Failure */
-  reject(person: SignedInApprover, id: string, reason: string): Promise<string>;
+  reject(person: SignedInApprover, id: string, reason: string): Promise<VoteResult>;
 }
 
 interface ApproverPagesOptions {
@@ -49,7 +52,6 @@ interface ApproverPagesOptions {
   readonly log: Log;
 }
 
-const MAX_REASON_CHARACTERS = 500;
 const SIGNED_OUT: PageResponse = {
   ok: false,
   reason: 'signed-out',
@@ -108,7 +110,7 @@ export class ApproverPages {
       case 'attachment':
       case 'approve':
       case 'reject': {
-        const signIn = signIns.find(call.signIn, call.peer);
+        const signIn = signIns.find(call.signIn, call.peer, body['isIdle'] === true);
         return signIn === undefined ? SIGNED_OUT : this.#dispatchSignedIn(call.name, signIn, call.peer, body);
       }
       default:
@@ -149,11 +151,13 @@ export class ApproverPages {
     switch (name) {
       case 'approval': {
         const detail = await pageApprovals.get(person, id);
-        return detail === undefined ? notFound() : ok<ApprovalDetail>(detail);
+        if (detail === undefined) return notFound();
+        return ok<ApprovalDetail & SignedIn>({ ...this.#signedIn(signIn), ...detail });
       }
       case 'attachment': {
         const content = await pageApprovals.attachment(person, id);
         if (content === undefined) return notFound();
+        if (typeof content === 'string') return notFound(content);
         return ok<AttachedContent>({ content: Buffer.from(content).toString('base64') });
       }
       case 'approve': {
@@ -171,12 +175,13 @@ export class ApproverPages {
         return ok<VoteResult>({ state });
       }
       case 'reject': {
-        const reason = textField(body, 'reason', MAX_REASON_CHARACTERS).trim();
+        const reason = textField(body, 'reason', MAX_PAGE_BODY_BYTES).trim();
         if (reason === '')
           throw new Malformed('enter a reason: it is shown to the requester and recorded in the audit log');
-        const state = await pageApprovals.reject(person, id, reason);
+        requireReason(reason);
+        const result = await pageApprovals.reject(person, id, reason);
         log('info', 'rejected on the pages', { approver, approval: id });
-        return ok<VoteResult>({ state });
+        return ok(result);
       }
       default:
         return name satisfies never;
@@ -196,8 +201,8 @@ function ok<T extends object>(body: T): PageResponse {
   return { ok: true, body };
 }
 
-function notFound(): PageResponse {
-  return { ok: false, reason: 'not-found', message: 'the approval does not exist or you may not see it' };
+function notFound(message = 'the approval does not exist or you may not see it'): PageResponse {
+  return { ok: false, reason: 'not-found', message };
 }
 
 function refusalOf({ reason, message }: Failure): PageResponse {

@@ -211,6 +211,14 @@ describe('an approver session', () => {
     expect(signIns.find(busy.secret, PEER)).toBeUndefined();
   });
 
+  test('is not prolonged by the polls of an idle page', async () => {
+    const { secret } = await signIn();
+    now += 4 * MINUTE;
+    expect(signIns.find(secret, PEER, true)).toBeDefined();
+    now += MINUTE;
+    expect(signIns.find(secret, PEER, true)).toBeUndefined();
+  });
+
   test('is revoked when used from another address', async () => {
     const { secret } = await signIn();
     expect(signIns.find(secret, '192.0.2.2')).toBeUndefined();

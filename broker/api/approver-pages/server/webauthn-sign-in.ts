@@ -150,8 +150,11 @@ export class SignIns {
     return this.#createSignIn(passkey, peer);
   }
 
-  /** @throws SignInRefused if the sign-in exceeds its rate limit */
-  find(secret: string | undefined, peer: string): SignIn | undefined {
+  /**
+   * @param isIdle true for a poll without any input from the approver, which does not prolong the sign-in
+   * @throws SignInRefused if the sign-in exceeds its rate limit
+   */
+  find(secret: string | undefined, peer: string, isIdle = false): SignIn | undefined {
     if (secret === undefined) return undefined;
     const digest = digestOf(secret);
     const kept = this.#signIns.get(digest);
@@ -176,7 +179,7 @@ export class SignIns {
     kept.calls += 1;
     if (kept.calls > MAX_CALLS)
       throw new SignInRefused('too-many-requests', 'too many requests: wait a minute');
-    kept.usedAt = now;
+    if (!isIdle) kept.usedAt = now;
     return {
       approver: passkey.approver,
       credentialId: kept.credentialId,

@@ -20,6 +20,7 @@ const HEADLINES: Readonly<Record<NotificationType, string>> = {
   'anomaly.alert': 'An anomaly raised an alert',
 };
 const WAIT_HEADLINE = 'A request has its votes, and can still be rejected';
+const REPEAT_HEADLINE = 'A request that was rejected before needs approval again';
 const OVERRIDE_HEADLINE = 'Root on a broker’s host weakened a quorum without its votes';
 /** Any other field is labelled with its own name. */
 const LABELS: Readonly<Record<string, string>> = {
@@ -30,6 +31,9 @@ const LABELS: Readonly<Record<string, string>> = {
   leafIndex: 'Log entry',
   waitsUntil: 'Waiting period ends',
   lostVotes: 'Votes that no longer count',
+  repeats: 'Repeats the rejected request',
+  earlierRejectedBy: 'That request was rejected by',
+  earlierRejectionReason: 'That request was rejected because',
   ticket: 'Ticket (not verified)',
   reason: 'Reason (not verified)',
 };
@@ -51,13 +55,13 @@ export function chatMessage(
   { type, data, chat = {} }: Notification,
   context: readonly ChatContext[] = [],
 ): object {
-  const { url, approvals, needed, openSeats, approval, origin, ...rest } = data;
-  const { approvedBy, lostVotes, rejectedBy, stillNeeds = openSeats } = chat;
+  const { url, approvals, needed, openSeats, approval, origin, repeats, ...rest } = data;
+  const { approvedBy, lostVotes, rejectedBy, earlierRejectedBy, stillNeeds = openSeats } = chat;
   const grant = rest['operation'] === '*' && { operation: 'standing grant' };
   // No vote counts once a request is closed, and "0 of 2" would contradict the names.
   const hasOnlyPastVotes = approvals === 0 && Boolean(approvedBy);
   const votes = needed !== undefined && !hasOnlyPastVotes && `${approvals} of ${needed}`;
-  const voting = { votes, approvedBy, lostVotes, rejectedBy, stillNeeds };
+  const voting = { votes, approvedBy, lostVotes, rejectedBy, stillNeeds, repeats, earlierRejectedBy };
   // Free text comes last, so that it cannot push a verified fact beyond Slack's limit.
   const lines = Object.entries({ ...rest, ...grant, ...voting, approval, origin, ...freeText(chat, context) })
     .filter(([, value]) => value !== undefined && value !== '' && value !== false)
@@ -68,17 +72,18 @@ export function chatMessage(
 
 function headlineOf(type: NotificationType, data: Notification['data']): string {
   if (type === 'approval.reminder' && data['waitsUntil'] !== undefined) return WAIT_HEADLINE;
+  if (type === 'approval.opened' && data['repeats'] !== undefined) return REPEAT_HEADLINE;
   if (data['override'] === true) return OVERRIDE_HEADLINE;
   return HEADLINES[type];
 }
 
 function freeText(
-  { ticket, reason, rejectionReason }: ChatDetails,
+  { ticket, reason, rejectionReason, earlierRejectionReason }: ChatDetails,
   context: readonly ChatContext[],
 ): ChatDetails {
   return {
     ...(context.includes('ticket') && { ticket }),
-    ...(context.includes('reason') && { rejectionReason, reason }),
+    ...(context.includes('reason') && { rejectionReason, earlierRejectionReason, reason }),
   };
 }
 

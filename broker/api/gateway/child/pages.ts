@@ -141,7 +141,8 @@ export class Pages {
   }
 
   #serve(url: string, method: string, response: ServerResponse): void {
-    const file = this.#files.get(url);
+    // Mail and chat programs append a query string to links.
+    const file = this.#files.get(url.replace(/\?.*/s, ''));
     if (file === undefined) {
       sendTextAndClose(response, 404, 'there is no such page');
       return;

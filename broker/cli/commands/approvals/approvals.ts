@@ -16,6 +16,7 @@ import {
   renderApprovalRequest,
 } from '../../../approvals/request/approval-request.ts';
 import { inlineContent } from '../../../approvals/request/inline-content.ts';
+import { isPending, rejectionText } from '../../../approvals/request/outcome-texts.ts';
 import type { ControlClient } from '../../../client/control-client.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import type { Approval__Output } from '../../../proto/gen/lastmile/v1/Approval.ts';
@@ -32,6 +33,7 @@ import { rejectUnusedOptions } from '../../shared/unused-options.ts';
 import { APPROVER } from './approver-connection.ts';
 import { approverSignature, SIGNATURE_OPTIONS } from './approver-signature.ts';
 import { type AttachingRequest, fetchContent, requireContent, reviewedContent } from './attached-content.ts';
+import { rejectionMark, rejectionNotes, rejectionsText } from './earlier-rejections.ts';
 import { brokersId, fullIdOf, isIdOf } from './full-id.ts';
 import { listOwnApprovals, ownApprovalTable, withdrawOwnApproval } from './own-approvals.ts';
 
@@ -80,7 +82,7 @@ function addList(approvals: Command, context: CliContext): void {
     },
     text({ own, all, isUnknown }, { flags }) {
       if (own !== undefined) return ownApprovalTable(own);
-      return isUnknown ? '' : approvalTable(all, flags.all === true);
+      return isUnknown ? '' : approvalTable(all, flags.all === true) + rejectionNotes(all);
     },
     verdict({ isUnknown }) {
       if (isUnknown)
@@ -99,7 +101,7 @@ function approvalTable(all: readonly Approval__Output[], hasClosed: boolean): st
       const urgent = approval.emergency ? ' EMERGENCY' : '';
       return [
         approval.id,
-        `${stateOf(approval)}${urgent}`,
+        `${stateOf(approval)}${urgent}${rejectionMark(approval)}`,
         `${votesOf(approval)} of ${approval.approvalsNeeded}${openSeatsOf(approval)}`,
         `${approval.used} of ${act.uses}`,
         ...(hasClosed ? [approval.openedAt, approval.closedAt].map(toSecond) : []),
@@ -150,8 +152,11 @@ function keyOf(act: ApprovalRequest, { keyVersion }: Approval__Output): string {
 
 /** Counts the votes that are still valid for an open or approved request, and all distinct voters for a closed one. */
 function votesOf({ state, approvals, votes }: Approval__Output): number {
-  const isOpen = state === 'open' || state === 'approved';
-  return isOpen ? approvals : new Set(votes.map(({ approver }) => approver)).size;
+  return isPending(state) ? approvals : votersOf(votes).length;
+}
+
+function votersOf(votes: Approval__Output['votes']): string[] {
+  return [...new Set(votes.map(({ approver }) => approver))];
 }
 
 function addShow(approvals: Command, context: CliContext): void {
@@ -193,6 +198,7 @@ function addShow(approvals: Command, context: CliContext): void {
       if (hasAttachment(parseDocument(approval).content)) {
         await write(context.stderr, requestText(approval, content));
       }
+      await write(context.stderr, rejectionsText(approval));
       await writeOutput(context, undefined, [Buffer.from(approval.act)], 0o600);
       return undefined;
     },
@@ -209,7 +215,8 @@ function withText(approval: Approval__Output, content: Uint8Array | undefined) {
 }
 
 function attaching(approval: Approval__Output): AttachingRequest {
-  return { id: approval.id, state: approval.state, act: parseDocument(approval) };
+  const { id, state, votes } = approval;
+  return { id, state, voters: votersOf(votes), act: parseDocument(approval) };
 }
 
 /** Width of the label column. Reasons are untrusted text, so they are folded here and not by the terminal. */
@@ -235,7 +242,7 @@ function approvalText(approval: Approval__Output, content: Uint8Array | undefine
     ['methods', approval.methods.join(', ')],
     ['emergency', approval.emergency ? 'yes' : ''],
   ]);
-  return `${requestText(approval, content)}\n${rest}`;
+  return [rejectionsText(approval), requestText(approval, content), rest].filter(Boolean).join('\n');
 }
 
 /** @throws CliError if the reported digest is not the one that the approver would sign for */
@@ -285,6 +292,8 @@ function addApprove(approvals: Command, context: CliContext): void {
       if (flags.signature === undefined || content !== undefined) {
         await write(context.stderr, requestText(approval, content));
       }
+      // Last, so that long content cannot push it off the screen.
+      await write(context.stderr, rejectionsText(approval));
       if (flags.signature === undefined) {
         await confirm(context, {
           isAgreed: flags.yes === true,
@@ -306,14 +315,24 @@ function addApprove(approvals: Command, context: CliContext): void {
       return done.approval;
     },
     text: (now) =>
-      `approved: ${now.approvals} of ${now.approvalsNeeded} approvals received${printable(stillNeeded(openBranchesOf(now)))}; the request is ${stateOf(now)}\n`,
+      `approved: ${now.approvals} of ${now.approvalsNeeded} approvals received${printable(stillNeeded(openBranchesOf(now)))}; the request is ${stateOf(now)}\n${lostVotesText(now)}`,
   });
+}
+
+/** Explains a count that is lower than the number of approvers who have voted. */
+function lostVotesText({ votes }: Approval__Output): string {
+  const counted = new Set(votersOf(votes.filter(({ counts }) => counts)));
+  return votes
+    .filter(({ approver, lost }) => lost !== '' && !counted.has(approver))
+    .map(({ approver, lost }) => `${printable(`a vote no longer counts: ${approver} ${lost}`)}\n`)
+    .join('');
 }
 
 function addReject(approvals: Command, context: CliContext): void {
   commandsOf(approvals, context)('reject', {
     summary: 'reject a request',
-    description: 'Reject a request permanently. No other approver can approve it afterwards.',
+    description:
+      'Reject a request permanently, even if it is approved. This also stops a standing grant that has uses left.',
     arguments: { '<id>': 'ID or full ID of the approval request' },
     options: {
       '--reason <text>': {
@@ -328,7 +347,8 @@ function addReject(approvals: Command, context: CliContext): void {
     run: (client, { args, flags: { reason } }) =>
       client.approvals('Reject', { id: brokersId(args.id), reason }),
     json: ({ approval }) => approval,
-    text: () => 'rejected\n',
+    text: ({ approval }) =>
+      `${approval?.used ? rejectionText(approval.used, parseDocument(approval).uses) : 'rejected'}\n`,
   });
 }
 
@@ -385,7 +405,7 @@ function line(approval: Approval__Output): string {
     .filter((part) => part !== '')
     .map((part) => printable(part));
   const wait = approval.waitsUntil ? ` (${printable(obstacleOf(approval))})` : '';
-  return `${approval.id} ${approval.state} ${approval.approvals}/${approval.approvalsNeeded} ${what.join(' ')}${openSeatsOf(approval)}${wait}\n`;
+  return `${approval.id} ${approval.state} ${approval.approvals}/${approval.approvalsNeeded} ${what.join(' ')}${openSeatsOf(approval)}${wait}${rejectionMark(approval)}\n`;
 }
 
 function notYetApproved(approval: Approval__Output): CliError {

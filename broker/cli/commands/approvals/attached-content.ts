@@ -7,6 +7,7 @@ import {
   MAX_ATTACHMENT_BYTES,
 } from '../../../approvals/request/approval-request.ts';
 import { inlineContent } from '../../../approvals/request/inline-content.ts';
+import { isPending, missingContentText } from '../../../approvals/request/outcome-texts.ts';
 import type { ControlClient } from '../../../client/control-client.ts';
 import { lastmile } from '../../../common/command-hint.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
@@ -15,10 +16,13 @@ import { formatList, listedIn, MAX_LIST_FILE_BYTES } from '../../input/release-f
 import type { Connect } from '../../runner/connections.ts';
 import type { CliContext } from '../../shared/context.ts';
 import { failureReportOf } from '../../shared/failure.ts';
+import { printable } from '../../shared/output.ts';
 
 export interface AttachingRequest {
   readonly id: string;
   readonly state: string;
+  /** The approvers who have approved it. */
+  readonly voters: readonly string[];
   /** The caller's own copy of the document. A second look-up by its ID could return another. */
   readonly act: ApprovalRequest;
 }
@@ -29,7 +33,7 @@ export async function fetchContent(
   { id, state, act }: AttachingRequest,
 ): Promise<Uint8Array | undefined> {
   if (!hasAttachment(act.content)) return undefined;
-  if (state !== 'open' && state !== 'approved') return undefined;
+  if (!isPending(state)) return undefined;
   let content: Uint8Array;
   try {
     ({ content } = await connect((client) => client.approvals('GetAttachment', { id })));
@@ -52,12 +56,12 @@ export async function requireContent(
 ): Promise<Uint8Array> {
   const content = await fetchContent(connect, request);
   if (content !== undefined) return content;
-  const { state, act } = request;
-  if (!hasAttachment(act.content)) {
-    throw new CliError(EXIT.usage, 'the request has no attachment: its content is inline');
-  }
-  if (state !== 'open' && state !== 'approved') {
-    throw new CliError(EXIT.failed, `the request is already ${state}, so its content is deleted`);
+  const { state, act, voters } = request;
+  if (!hasAttachment(act.content)) throw new CliError(EXIT.usage, missingContentText(request));
+  if (!isPending(state)) {
+    // An approver who repeats a vote after a lost response needs to know whether it was recorded.
+    const approved = voters.length === 0 ? '' : `; it was approved by ${printable(voters.join(', '))}`;
+    throw new CliError(EXIT.failed, `${missingContentText(request)}${approved}`);
   }
   throw new CliError(
     EXIT.failed,

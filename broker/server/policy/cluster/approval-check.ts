@@ -5,7 +5,6 @@
 
 import { governanceQuorum } from '../../../../policy/decide/rule-quorum.ts';
 import { type ApprovalPolicy, type ApproverKey, GOVERNANCE_RULE } from '../../../../policy/quorum.ts';
-import { passkeyOriginOf } from '../../../approvals/audit/logged-use.ts';
 import type { ChangeRequest, Clearance } from '../../../approvals/governed-change.ts';
 import {
   ActError,
@@ -21,6 +20,7 @@ import {
   tallySeats,
 } from '../../../approvals/signatures/tally.ts';
 import {
+  passkeyOriginOf,
   type VerifiedVote,
   VoteFormatError,
   verifyVote,

@@ -3,6 +3,7 @@
 import type { ApprovalVote as _lastmile_v1_ApprovalVote, ApprovalVote__Output as _lastmile_v1_ApprovalVote__Output } from '../../lastmile/v1/ApprovalVote.ts';
 import type { ApprovalSeats as _lastmile_v1_ApprovalSeats, ApprovalSeats__Output as _lastmile_v1_ApprovalSeats__Output } from '../../lastmile/v1/ApprovalSeats.ts';
 import type { ApprovalBranch as _lastmile_v1_ApprovalBranch, ApprovalBranch__Output as _lastmile_v1_ApprovalBranch__Output } from '../../lastmile/v1/ApprovalBranch.ts';
+import type { EarlierRejection as _lastmile_v1_EarlierRejection, EarlierRejection__Output as _lastmile_v1_EarlierRejection__Output } from '../../lastmile/v1/EarlierRejection.ts';
 import type { Long } from '@grpc/proto-loader';
 
 export interface Approval {
@@ -29,6 +30,8 @@ export interface Approval {
   'openBranches'?: (_lastmile_v1_ApprovalBranch)[];
   'waitsUntil'?: (string);
   'closedAt'?: (string);
+  'earlierRejections'?: (_lastmile_v1_EarlierRejection)[];
+  'moreRejections'?: (number);
 }
 
 export interface Approval__Output {
@@ -55,4 +58,6 @@ export interface Approval__Output {
   'openBranches': (_lastmile_v1_ApprovalBranch__Output)[];
   'waitsUntil': (string);
   'closedAt': (string);
+  'earlierRejections': (_lastmile_v1_EarlierRejection__Output)[];
+  'moreRejections': (number);
 }
