@@ -126,7 +126,9 @@ describe('a request after a rejection', () => {
 
     it('repeats one with the same differences, and only resembles another', async () => {
       const id = await rejected(proposal('sha256:a', 'eve gains'));
-      expect(await shownFor(proposal('sha256:b', 'eve gains'))).toMatchObject([{ id, isSame: true }]);
+      expect(await shownFor(proposal('sha256:b', 'reason: new\neve gains'))).toMatchObject([
+        { id, isSame: true },
+      ]);
       expect(await shownFor(proposal('sha256:c', 'bob gains'))).toMatchObject([{ id, isSame: false }]);
     });
   });

@@ -141,7 +141,8 @@ function sameKeysOf(
   if (facts?.proposed !== undefined) return [keyOf(facts.proposed), keyOf(content.sha256)];
   if (operation !== POLICY_ACTIVATE || content.kind !== 'shown') return [keyOf(content.sha256)];
   // The proposed policy outlasts a new reason or active policy, and the differences outlast a new comment in the file.
-  const differences = content.text.split('\n').slice(2).join('\n');
+  const lines = content.text.split('\n').slice(2);
+  const differences = lines.filter((line) => !line.startsWith('reason: ')).join('\n');
   return [keyOf(proposedIn(content.text) ?? content.sha256), keyOf(hash('sha256', differences))];
 }
 
