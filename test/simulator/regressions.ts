@@ -233,6 +233,8 @@ export const RARE_PATHS: Readonly<Record<string, string>> = {
     '2 stage-policy:0:2 stop:1 ask-accidents start vacuum drain undrain issue-certificate revoke flood unreachable-hsm',
   'a retry is free, and a rejection or a frozen approver ends an approval':
     '1 spend-daily:0:2 retry retry-success release reject minutes-pass release-other freeze-approver unfreeze approve-slowly hours-pass:0:3 sign-firmware',
+  'a voter can reject an approved request and a grant in use, and a repeat at another member shows it':
+    '2 get-approval:0:1 release approve:0:1 reject:1 restart hours-pass:0:3 release approve:0:4 get-approval:0:1',
   'changes need approvals, and a tenant stays within its keys':
     '1 sign-as-tenant govern:0:2 misuse-approval:0:5 minutes-pass repeat-change edit-policy-file change-tenant freeze-tenant-key leave-tenant',
   'a person is removed from a single broker, and again under governance':

@@ -98,9 +98,15 @@ export const APPROVALS: Actions = {
     return id !== undefined && (await vote(turn, id, turn.pick([['ann'], ['ben', 'ann'], ['ann', 'ben']])));
   }),
 
-  reject: action(0.6, async ({ world, host }) => {
-    const id = latestApproval(world);
-    return id !== undefined && (await world.change(host, `approvals reject ${id}`, 'ann'));
+  /** Ann may have voted, and the request may be approved. She also stops the latest grant, which may be in use. */
+  reject: action(0.6, async (turn) => {
+    const { world, host } = turn;
+    const reject = async (id?: string) =>
+      id !== undefined && (await world.change(host, `approvals reject ${id}`, 'ann'));
+    const isRejected = await reject(latestApproval(world));
+    if (!(await reject(world.model.approvals.latest('deployer')))) return isRejected;
+    await race(turn, 2, signing('deployer'));
+    return true;
   }),
 
   withdraw: action(0.6, async ({ world, host, pick }) => {

@@ -2,7 +2,7 @@
 
 import type { Model } from './model.ts';
 import type { Use } from './outcome.ts';
-import { MINUTE, QUORUMS, type Quorum, SECOND } from './terms.ts';
+import { DAY, MINUTE, QUORUMS, type Quorum, SECOND } from './terms.ts';
 
 /** A key use or an operator's change. */
 type Spend = Pick<Use, 'order' | 'host' | 'file' | 'lostBy'>;
@@ -20,7 +20,12 @@ interface ApprovalRequest {
   isGranted?: boolean;
   /** True if a signing key got another version since it was opened, so later votes may grant nothing. */
   isOutdated?: boolean;
+  /** When an approver was first told that the rejection succeeded. */
+  rejectedAt?: number;
 }
+
+/** The manual promises 30 days. */
+const REJECTION_SHOWN_MS = 29 * DAY;
 
 export class Approvals {
   readonly #model: Model;
@@ -41,6 +46,31 @@ export class Approvals {
 
   voted(id: string, person: string): void {
     this.#requests.get(id).voters.getOrInsert(person, this.#model.now());
+  }
+
+  rejected(id: string): void {
+    const request = this.#requests.get(id);
+    if (request !== undefined) request.rejectedAt ??= this.#model.now();
+  }
+
+  /** Check 4: whoever approves a repeat of a rejected request is shown that rejection, and no invented one. */
+  checkRepeat(id: string, shown: readonly { id: string; isSame: boolean }[]): void {
+    const { restrictions, clocks, verdicts } = this.#model;
+    for (const other of shown) {
+      if (restrictions.stateOf(`close ${other.id}`) !== 'lifted') continue;
+      verdicts.violation('false-answer', `the request ${id} shows a rejection that nobody made`);
+    }
+    const { requester, content } = this.#requests.get(id);
+    // The same command can ask for another change, such as one of the next key version.
+    if (requester === 'operator' || shown.some(({ isSame }) => isSame)) return;
+    // A wrong clock misdates a rejection.
+    const since = Math.max(this.#model.now() - REJECTION_SHOWN_MS, clocks.wrongUntil);
+    const hidden = this.#for(requester, content).find(
+      (one) =>
+        one.id !== id && one.rejectedAt > since && restrictions.stateOf(`close ${one.id}`) === 'confirmed',
+    );
+    if (hidden === undefined) return;
+    verdicts.violation('false-answer', `the request ${id} hides that ${hidden.id} was rejected`);
   }
 
   granted(id: string): void {

@@ -86,6 +86,9 @@ export function recordCommand(model: Model, host: string, person: string, result
     model.spends.pool = { order: model.order, unused: answer.unused };
   if (line.startsWith('approvals approve') && answer?.state === 'approved' && model.situation.isHealthy)
     model.approvals.granted(answer.id);
+  if (line.startsWith('approvals approve') && code === 0)
+    model.approvals.checkRepeat(answer.id, answer.earlierRejections);
+  if (line.startsWith('approvals reject') && code === 0) model.approvals.rejected(answer.id);
   const { spentRules = [], frozenRules = [] } = answer?.newLog ?? answer ?? {};
   if (spentRules.length > 0) model.spends.exhaust(model.now());
   for (const rule of frozenRules) change.impose(`freeze rule ${rule}`);

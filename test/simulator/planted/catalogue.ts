@@ -100,6 +100,14 @@ export const CATALOGUE: Readonly<Record<string, Bug>> = {
     replace: 'const isMet = hasVotes && usable.length > 0;',
     scenario: '1 approve-slowly',
   },
+  'restart-forgets-rejections': {
+    check: 4,
+    harm: 'After a restart, approvers are not told that a request repeats a rejected one.',
+    file: 'broker/approvals/approval-service.ts',
+    find: 'await this.#rejections.load();',
+    replace: '',
+    scenario: '1 release approve:0:4 reject restart hours-pass:0:3 release approve:0:4',
+  },
   'replay-forgets-pool-claims': {
     check: 2,
     harm: 'A pool key that was claimed after the backup is handed out again.',
