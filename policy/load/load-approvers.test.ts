@@ -69,7 +69,9 @@ describe('duplicate approvers', () => {
     );
   });
   it('rejects duplicate ids, ignoring case', () => {
-    expect(withPeople(person('anna', ANNA), person('anna', BEN))).toContain('`anna` is already used');
+    expect(withPeople(person('anna', ANNA), person('anna', BEN))).toMatch(
+      /`anna` is already used: .* move this entry's key to the `keys` of the first `anna` .* another id/,
+    );
     expect(withPeople(person('anna', ANNA), person('Anna', BEN))).toContain('differ only in case');
   });
   it('rejects a key or group member that is listed twice', () => {

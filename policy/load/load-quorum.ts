@@ -250,7 +250,7 @@ function checkDistinct(
   for (const [i, { id, spiffeId, alsoActsAs = [] }] of approvers.entries()) {
     const path = ['approvers', i];
     const duplicate = ids.get(id.toLowerCase());
-    if (duplicate === id) report.refuse([...path, 'id'], `the id ${quoteSource(id)} is already used`);
+    if (duplicate === id) report.refuse([...path, 'id'], usedIdMessage(id));
     else if (duplicate !== undefined)
       report.refuse([...path, 'id'], `${quoteSource(id)} and ${quoteSource(duplicate)} differ only in case`);
     else ids.set(id.toLowerCase(), id);
@@ -304,6 +304,12 @@ function checkDistinct(
     if (other !== undefined)
       report.refuse(['approvers', i, 'spiffeId'], samePersonMessage(id, other.id, 'this SPIFFE ID'));
   }
+}
+
+/** The loader merges no entries, because only the administrator knows whether they are one person's. */
+function usedIdMessage(id: string): string {
+  const samePerson = `for the same person's further device, move this entry's key to the \`keys\` of the first ${quoteSource(id)}`;
+  return `the id ${quoteSource(id)} is already used: ${samePerson} and delete the rest; for another person, choose another id`;
 }
 
 function samePersonMessage(id: string, other: string, what: string): string {

@@ -290,6 +290,31 @@ describe('--group', () => {
     expect(policy().approvers).toEqual([{ ...approver, keys: [ssh, passkey] }]);
   });
 
+  describe('beside an approver who has a passkey', () => {
+    const firstKey = Buffer.concat([cose.subarray(0, -1), Buffer.of(8)]).toString('base64url');
+    const first = { ...passkey, credentialId: 'BBBB', publicKey: firstKey };
+    const addPasskey = (flags = '') => run(`client add erin --group security --passkey entry.yaml${flags}`);
+    beforeEach(() =>
+      activate({ approvers: [{ ...approver, keys: [first] }], groups: { security: ['erin'] } }),
+    );
+
+    it('adds the line that /enrol prints for a further device, and says that the first key stays', async () => {
+      writeFileSync(cli.path('entry.yaml'), `      # A comment\n      - ${JSON.stringify(passkey)}\n`);
+      expect(await addPasskey()).toMatchObject({ code: 0, out: expect.stringContaining('stay valid') });
+      expect(policy().approvers).toEqual([{ ...approver, keys: [first, passkey] }]);
+    });
+
+    it("adds a new approver's entry only once the administrator says that it is the same person's", async () => {
+      writeEntry('FILL-IN');
+      expect(await addPasskey()).toMatchObject({
+        code: 1,
+        err: expect.stringContaining(`--spiffe-id ${ERIN}`),
+      });
+      expect(await addPasskey(` --spiffe-id ${ERIN}`)).toMatchObject({ code: 0 });
+      expect(policy().approvers).toEqual([{ ...approver, keys: [first, passkey] }]);
+    });
+  });
+
   it('issues no certificate for an identity from single sign-on', async () => {
     appendFileSync(
       at('lastmile.yaml'),

@@ -86,7 +86,8 @@ async function addPlannedClient(
   const needsFiles = needsProfile(instance, flags);
   const { spiffeId, roles } = chooseIdentity(instance, name, flags, needsFiles);
   const grant = role === undefined ? undefined : await planRoleGrant(instance, role, spiffeId);
-  const enrolment = groups && planEnrolment(instance, { name, spiffeId, given }, groups);
+  const person = { name, spiffeId, isIdStated: flags.spiffeId !== undefined, given };
+  const enrolment = groups && planEnrolment(instance, person, groups);
   const additions = [grant?.additions, enrolment?.additions].filter((some) => some !== undefined);
   const change = additions.length > 0 ? await planAdditions(instance, additions.flat()) : undefined;
   const addresses = clientAddresses(context, instance, operatorProfile(context, instance, flags), flags);

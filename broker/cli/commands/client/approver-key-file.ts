@@ -22,11 +22,15 @@ const passkey = z.strictObject({
 const enrolment = z.object({
   approvers: z.tuple([z.object({ spiffeId: z.string().nullish(), keys: z.tuple([passkey]) })]),
 });
+/** What the page prints for an approver's further device. */
+const furtherKey = z.tuple([passkey]);
 
 export interface GivenKey {
   readonly key: ApproverKey;
   /** The entry's `spiffeId`, if somebody has filled it in. */
   readonly statedId?: string | undefined;
+  /** True if its holder said that they are already an approver. */
+  readonly isFurther?: boolean;
 }
 
 /** Returns undefined if no option names a key. @throws CliError */
@@ -53,6 +57,8 @@ function keyIn(file: string, text: string, { sshKey, jwsKey }: ClientFlags): Giv
   if (sshKey !== undefined) return { key: { method: 'sshsig', publicKey: text } };
   if (jwsKey !== undefined) return { key: { method: 'jws', publicKey: jwkIn(file, text) } };
   const entry = parseYamlSource(text);
+  const further = furtherKey.safeParse(entry.ok && entry.source.value);
+  if (further.success) return { key: further.data[0], isFurther: true };
   const [{ spiffeId, keys }] = parsed(
     `${file} is not the entry that the page /enrol printed`,
     () => enrolment.parse(entry.ok && entry.source.value).approvers,

@@ -27,6 +27,8 @@ interface Enrolment {
 interface Person {
   readonly name: string;
   readonly spiffeId: string;
+  /** False if the SPIFFE ID only follows from the name. */
+  readonly isIdStated: boolean;
   readonly given: GivenKey | undefined;
 }
 
@@ -52,7 +54,10 @@ export function planEnrolment(instance: Instance, person: Person, groupIds: read
     );
   }
   const step = additions.length > 0 ? policyStep(instance) : 'keep';
-  return { id, additions, plan: [step, ...formatYaml([approver]).trimEnd().split('\n'), ...memberships] };
+  const entry = formatYaml([approver]).trimEnd().split('\n');
+  const hasFurtherKey = old !== undefined && approver !== old;
+  const kept = hasFurtherKey ? [`${id}'s other keys stay valid; to remove a lost one, ${EDIT_ADVICE}`] : [];
+  return { id, additions, plan: [step, ...entry, ...kept, ...memberships] };
 }
 
 /** The SPIFFE ID identifies the person, because it is what keeps them from approving their own requests. */
@@ -84,8 +89,11 @@ function existingApprover(
   );
 }
 
-/** Refuses a second key of one kind: whoever means to replace a lost key would leave it valid. */
-function withKey(old: Approver | undefined, { name, spiffeId, given }: Person): Approver {
+/**
+ * Refuses a second SSH or JWS key: whoever means to replace a lost key would leave it valid. Each device has its own
+ * passkey, so a second one is added if somebody has said that it is the same person's.
+ */
+function withKey(old: Approver | undefined, { name, spiffeId, isIdStated, given }: Person): Approver {
   if (given === undefined) {
     if (old !== undefined) return old;
     throw new CliError(
@@ -99,11 +107,15 @@ function withKey(old: Approver | undefined, { name, spiffeId, given }: Person): 
   if (ofKind.length === 0) return { ...old, keys: [...old.keys, key] };
   const { identity } = readApproverKey(key);
   if (ofKind.some((one) => readApproverKey(one).identity === identity)) return old;
-  throw new CliError(
-    EXIT.failed,
-    `the approver ${old.id} has another ${key.method} key, so nothing was changed`,
-    {
+  const problem = `the approver ${old.id} has another ${key.method} key, so nothing was changed`;
+  if (key.method !== 'webauthn') {
+    throw new CliError(EXIT.failed, problem, {
       advice: `to replace that key or add a second, ${EDIT_ADVICE}`,
-    },
-  );
+    });
+  }
+  const isSamePerson = given.isFurther === true || isIdStated || given.statedId !== undefined;
+  if (isSamePerson) return { ...old, keys: [...old.keys, key] };
+  throw new CliError(EXIT.failed, problem, {
+    advice: `choose another name; or, for the same person's further device, add --spiffe-id ${spiffeId}`,
+  });
 }
