@@ -99,8 +99,8 @@ export interface ApprovalSummary {
   /** The verified repository and ref of the opening request, if it had them. */
   readonly source?: string;
   /** The uses spent, and the uses allowed. */
-  readonly used?: number;
-  readonly uses?: number;
+  readonly used: number;
+  readonly uses: number;
   /** Set if `earlierRejections` has any: `same` if one of them asked for the same thing. */
   readonly rejectedBefore?: 'same' | 'similar' | undefined;
 }
@@ -156,12 +156,12 @@ export interface SignedRequest {
 export interface ApprovalList extends SignedIn {
   readonly open: readonly ApprovalSummary[];
   /** The approved requests and standing grants that have uses left, and so can still be rejected. */
-  readonly approved?: readonly ApprovalSummary[];
+  readonly approved: readonly ApprovalSummary[];
   /** The latest closed requests, newest first. */
   readonly recent: readonly ApprovalSummary[];
   /** Each is false if a limit was reached, so that older requests may be missing from its list. */
   readonly isOpenComplete: boolean;
-  readonly isApprovedComplete?: boolean;
+  readonly isApprovedComplete: boolean;
   readonly isRecentComplete: boolean;
 }
 
@@ -184,13 +184,13 @@ export interface ApprovalDetail extends ApprovalSummary {
   readonly contentGone?: string | undefined;
   readonly canApprove: boolean;
   /** True if a rejection by this approver would stop the request, whatever their vote. */
-  readonly canReject?: boolean;
+  readonly canReject: boolean;
   /** The longest reason that `reject` accepts, in UTF-8 bytes after trimming. */
-  readonly maxReasonBytes?: number;
+  readonly maxReasonBytes: number;
   /** The latest few: those with `isSame` first, and then the newest first. */
-  readonly earlierRejections?: readonly EarlierRejection[];
+  readonly earlierRejections: readonly EarlierRejection[];
   /** How many more there are. */
-  readonly moreRejections?: number;
+  readonly moreRejections: number;
   /** Why this approver cannot approve an open request. */
   readonly whyNot?: string | undefined;
   /** The opening request's verified claims and measurements. They are not signed. */

@@ -351,7 +351,7 @@ test('the page lists recently closed requests with their votes, and hides those 
 
 test.each([
   [{ ok: true, body: { content: btoa('pay 1 to DE02') } }, 'does not match the digest'],
-  [{ ok: false, reason: 'not-found', message: 'gone' }, 'does not have the content'],
+  [{ ok: false, reason: 'not-found', message: 'The content is gone.' }, 'The content is gone.'],
 ])('the page shows no content and casts no vote if the broker answers with %j', async (json, alert) => {
   const { page } = carol;
   await using billing = await workload(instance, 'billing');

@@ -205,8 +205,11 @@ test('an approver cannot vote again with a second passkey', async () => {
   const second = await passkeyOf('carol', keys);
   const id = await ask();
   await signIn(first, `${origin}/#${id}`);
-  // Load the page before the first vote, so that it still has the button.
+  // Load the page before the first vote, and stop its refreshing, so that it still has the button.
+  await second.clock.install({ time: 0 });
+  await second.clock.pauseAt(3_600_000);
   await signIn(second, `${origin}/#${id}`);
+  await second.locator('#approve').waitFor();
   await press(first, 'Approve with your passkey', 'Your approval is recorded. The request needs more');
   await press(second, 'Approve with your passkey', 'each approver votes once');
   expect((await fixture.service.get(id, { spiffeId: SETTLE }))?.approvals).toBe(1);

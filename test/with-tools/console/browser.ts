@@ -21,6 +21,7 @@ export interface Visitor {
   readonly complaints: string[];
   /** Sets whether the authenticator's user verification succeeds. */
   recognise(isVerified: boolean): Promise<void>;
+  countPasskeys(): Promise<number>;
   close(): Promise<void>;
 }
 
@@ -72,6 +73,8 @@ export async function openBrowser(certificatePem: string) {
         recognise: async (isUserVerified) => {
           await devtools.send('WebAuthn.setUserVerified', { authenticatorId, isUserVerified });
         },
+        countPasskeys: async () =>
+          (await devtools.send('WebAuthn.getCredentials', { authenticatorId })).credentials.length,
         close: () => context.close(),
       };
     },
@@ -85,7 +88,7 @@ export async function enrol(page: Page, origin: string, approver: string) {
   await page.getByLabel('Approver id').fill(approver);
   await page.getByRole('button', { name: 'Create a passkey' }).click();
   const block = page.locator('#block');
-  await block.filter({ hasText: 'publicKey' }).waitFor();
+  await block.filter({ hasText: `"${approver}"` }).waitFor();
   const text = (await block.textContent()) ?? '';
   const field = (name: string): string => new RegExp(`${name}: "([A-Za-z0-9_-]+)"`).exec(text)?.[1] ?? '';
   return { block: text, credentialId: field('credentialId'), publicKey: field('publicKey') };

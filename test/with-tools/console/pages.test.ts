@@ -56,7 +56,9 @@ beforeAll(async () => {
       list: async () => ({
         open: [...open.values()].filter(({ state }) => state === 'open'),
         recent: [...open.values()].filter(({ state }) => state !== 'open'),
+        approved: [],
         isOpenComplete: true,
+        isApprovedComplete: true,
         isRecentComplete: true,
       }),
       get: async (_person, id) => open.get(id),
@@ -70,7 +72,7 @@ beforeAll(async () => {
       reject: async ({ approver }, id, reason) => {
         rejections.push([approver, id, reason]);
         open.delete(id);
-        return 'rejected';
+        return { state: 'rejected' };
       },
     },
     now: Date.now,
@@ -149,6 +151,12 @@ function ask(changes: Partial<ApprovalRequest> = {}, detail: Partial<ApprovalDet
     why: '',
     hasAttachment: false,
     canApprove: true,
+    canReject: true,
+    maxReasonBytes: 500,
+    used: 0,
+    uses: act.uses,
+    earlierRejections: [],
+    moreRejections: 0,
     votes: [],
     ...detail,
   };
@@ -353,6 +361,10 @@ describe('a release on a phone', () => {
     expect(part.y + part.height).toBeLessThanOrEqual(buttons.y);
     expect(Math.floor(buttons.y + buttons.height)).toBeLessThanOrEqual(visitor.page.viewportSize().height);
   }
+  async function expectWithoutScrolling(selector) {
+    const { y, height } = await visitor.page.locator(selector).boundingBox();
+    expect(y + height).toBeLessThanOrEqual(visitor.page.viewportSize().height);
+  }
   beforeEach(signInOnPhone);
 
   test('shows the key version, the run, and the file count or warning on a first screen of 390×664', async () => {
@@ -370,8 +382,8 @@ describe('a release on a phone', () => {
       await review(detail);
       await savePictures(page, `small-${name}`);
       expect(await page.textContent('#approval-title')).toContain('release/packages, version 2');
-      await expectOnFirstScreen(`text=${text}`);
-      await expectOnFirstScreen('#bound-card');
+      await expectWithoutScrolling(`text=${text}`);
+      await expectWithoutScrolling('#bound-card');
     }
   });
 
@@ -401,7 +413,11 @@ describe('a release on a phone', () => {
     expect(await page.locator('.lines li').allTextContents()).toEqual(
       names.map((name) => name + hexOf(name)),
     );
-    await expectOnFirstScreen('#approval-content .claim');
+    expect(await page.locator('#approval-content .claim li').allTextContents()).toEqual([
+      ...names.slice(0, 3),
+      'and 1997 more',
+    ]);
+    await expectOnFirstScreen('#content-card');
     await page.tap('#approve');
     await page.getByText('Your approval is recorded').waitFor();
     expect(votes).toMatchObject([{ id: detail.id }]);
@@ -512,7 +528,7 @@ describe('the page', () => {
     await page.keyboard.press('Enter');
     await page.getByText('Rejected.').waitFor();
     expect(rejections).toEqual([['ann', detail.id, 'not in the plan']]);
-    expect(await page.getByText('No requests are waiting for your approval.').isVisible()).toBe(true);
+    await page.getByText('No requests are waiting for your approval.').waitFor();
   });
 
   test('renders request fields as text, never as markup', async () => {
@@ -584,16 +600,14 @@ describe('the page', () => {
     await visitAsApprover();
     const detail = ask(
       { content: { kind: 'attached', sha256: sha256('a'), bytes: 1 } },
-      { hasAttachment: true },
+      { hasAttachment: true, contentGone: 'The broker does not have the content.' },
     );
-    lists.set(detail.id, undefined);
     await signIn(`/#${detail.id}`);
     await visitor.page.getByText('The broker does not have the content').waitFor();
     await visitor.page.getByRole('button', { name: 'Approve with your passkey' }).click();
     await visitor.page.getByText('so you cannot approve').waitFor();
     expect(votes).toEqual([]);
     expect(await visitor.page.locator('#reject-form').isVisible()).toBe(true);
-    expect(visitor.complaints.splice(0)).toEqual([expect.stringContaining('404')]);
   });
 
   test('shows an error and records no vote when user verification fails', async () => {

@@ -1,123 +1,156 @@
-/** Script of the enrolment page. It prints a new passkey's policy entry and sends nothing to the broker. */
+/**
+ * Script of the enrolment page. It prints a new passkey's policy entry and sends nothing to the broker.
+ *
+ * An authenticator reveals a public key only once, so the browser keeps every entry. None of it is secret.
+ */
 
-import { element, passkeyErrorMessage, sha256, toBase64Url, toHex } from './wire.ts';
+import { createPasskey } from './new-passkey.ts';
+import { element, sha256, toBase64Url, toHex } from './wire.ts';
 
-/** The COSE algorithms that the broker verifies: ES256, EdDSA with Ed25519, and RS256. */
-const ALGORITHMS = [-7, -8, -257] as const;
-/** Authenticator data (WebAuthn level 3, section 6.1): RP id hash, flags, counter, AAGUID. */
-const CREDENTIAL_ID_LENGTH_AT = 32 + 1 + 4 + 16;
-const FLAGS_AT = 32;
-const HAS_CREDENTIAL = 0x40;
+const STORAGE_KEY = 'lastmile-passkeys';
+
+interface Entry {
+  readonly approver: string;
+  /** Both in base64url. */
+  readonly credentialId: string;
+  readonly publicKey: string;
+  readonly fingerprint: string;
+}
 
 const message = element('message', HTMLElement);
+const approverBox = element('approver', HTMLInputElement);
+const furtherBox = element('is-further', HTMLInputElement);
+const copied = element('copied', HTMLElement);
 
-interface Passkey {
-  readonly credentialId: Uint8Array<ArrayBuffer>;
-  /** COSE_Key. */
-  readonly publicKey: Uint8Array<ArrayBuffer>;
-}
+/** Newest first. */
+let entries: readonly Entry[] = [];
+let shown: Entry | undefined;
+let isCreating = false;
 
-async function createPasskey(approver: string): Promise<Passkey> {
-  let credential: Credential | null;
+/** Reads the storage before each use, because another tab may have added an entry. */
+function loadEntries(): void {
   try {
-    credential = await navigator.credentials.create({
-      publicKey: {
-        rp: { id: location.hostname, name: `Lastmile approvals (${location.hostname})` },
-        user: {
-          id: crypto.getRandomValues(new Uint8Array(16)),
-          name: approver,
-          displayName: approver,
-        },
-        // The challenge is never verified. An administrator vouches for the key by adding it to the policy.
-        challenge: crypto.getRandomValues(new Uint8Array(32)),
-        pubKeyCredParams: ALGORITHMS.map((alg) => ({ type: 'public-key', alg })),
-        authenticatorSelection: {
-          residentKey: 'required',
-          requireResidentKey: true,
-          userVerification: 'required',
-        },
-        attestation: 'none',
-      },
-    });
-  } catch (error) {
-    throw new Error(passkeyErrorMessage(error), { cause: error });
+    const stored = JSON.parse(localStorage.getItem(STORAGE_KEY) ?? '[]') as Entry[];
+    const isStored = (entry: Entry): boolean => stored.some((one) => one.credentialId === entry.credentialId);
+    entries = [...entries.filter((entry) => !isStored(entry)), ...stored];
+  } catch {
+    // `keep` warns if the storage is blocked, and replaces it if it is unreadable.
   }
-  if (!(credential instanceof PublicKeyCredential)) throw new Error('the browser did not create a passkey');
-  const response = credential.response as AuthenticatorAttestationResponse;
-  return readPasskey(new Uint8Array(response.getAuthenticatorData()));
 }
 
-function readPasskey(data: Uint8Array<ArrayBuffer>): Passkey {
-  const view = new DataView(data.buffer, data.byteOffset, data.byteLength);
-  if ((view.getUint8(FLAGS_AT) & HAS_CREDENTIAL) === 0) throw new Error('the authenticator returned no key');
-  const idAt = CREDENTIAL_ID_LENGTH_AT + 2;
-  const keyAt = idAt + view.getUint16(CREDENTIAL_ID_LENGTH_AT);
-  return {
-    credentialId: data.slice(idAt, keyAt),
-    // Authenticator extensions may follow the key.
-    publicKey: data.slice(keyAt, endOfCbor(view, keyAt)),
-  };
+function keep(entry: Entry): void {
+  loadEntries();
+  entries = [entry, ...entries];
+  try {
+    localStorage.setItem(STORAGE_KEY, JSON.stringify(entries));
+  } catch {
+    showMessage(
+      'This browser cannot keep the entry. Copy it and its fingerprint before you leave this page.',
+    );
+  }
 }
 
-/** Returns the offset just past the CBOR item (RFC 8949) that starts at `at`. */
-function endOfCbor(view: DataView, at: number): number {
-  const first = view.getUint8(at);
-  const type = first >> 5;
-  const short = first & 0x1f;
-  const extra = short < 24 ? 0 : 2 ** (short - 24);
-  if (short > 26) throw new Error('the authenticator returned a key that cannot be parsed');
-  let next = at + 1 + extra;
-  const value =
-    extra === 0
-      ? short
-      : extra === 1
-        ? view.getUint8(at + 1)
-        : extra === 2
-          ? view.getUint16(at + 1)
-          : view.getUint32(at + 1);
-  if (type === 2 || type === 3) return next + value;
-  const items = type === 4 ? value : type === 5 ? 2 * value : 0;
-  for (let i = 0; i < items; i++) next = endOfCbor(view, next);
-  return next;
+function entriesOf(approver: string): readonly Entry[] {
+  loadEntries();
+  return entries.filter((entry) => entry.approver === approver);
 }
 
-async function enrol(): Promise<void> {
-  const approver = element('approver', HTMLInputElement).value;
-  const { credentialId, publicKey } = await createPasskey(approver);
-  element('block', HTMLElement).textContent = [
+function policyText({ approver, credentialId, publicKey }: Entry, isFurther: boolean): string {
+  // The values are quoted, because YAML would parse some as numbers.
+  const key = `      - { method: webauthn, credentialId: "${credentialId}", publicKey: "${publicKey}" }`;
+  if (isFurther) return `      # Administrator: add this line to the keys of "${approver}"\n${key}\n`;
+  return [
     'approvers:',
-    // Quoted, because YAML would parse some ids as numbers.
     `  - id: "${approver}"`,
     // The policy is invalid until the administrator, who vouches for this person, has replaced the placeholder.
     "    spiffeId: FILL-IN # Administrator: write this person's SPIFFE ID, or none",
     '    keys:',
-    '      - method: webauthn',
-    `        credentialId: "${toBase64Url(credentialId)}"`,
-    `        publicKey: "${toBase64Url(publicKey)}"`,
+    key,
     '',
   ].join('\n');
-  const digest = toHex(await sha256(publicKey));
-  element('fingerprint', HTMLElement).textContent = `SHA-256 of publicKey: ${digest}`;
-  const result = element('result', HTMLElement);
-  result.hidden = false;
-  result.querySelector('h2')?.focus();
+}
+
+function fingerprintText({ fingerprint }: Entry): string {
+  return `SHA-256 of publicKey: ${fingerprint}`;
+}
+
+function drawBlock(): void {
+  if (shown !== undefined) element('block', HTMLElement).textContent = policyText(shown, furtherBox.checked);
+  copied.textContent = '';
+}
+
+function showEntry(entry: Entry): void {
+  shown = entry;
+  drawBlock();
+  element('fingerprint', HTMLElement).textContent = fingerprintText(entry);
+  const others = entries.filter(({ credentialId }) => credentialId !== entry.credentialId);
+  element('earlier-entries', HTMLElement).replaceChildren(...others.map(earlierEntry));
+  element('earlier', HTMLElement).hidden = others.length === 0;
+  element('result', HTMLElement).hidden = false;
+}
+
+function earlierEntry(entry: Entry): HTMLElement {
+  const block = document.createElement('pre');
+  block.textContent = `${policyText(entry, false)}# ${fingerprintText(entry)}\n`;
+  return block;
+}
+
+function showMessage(text: string): void {
+  message.textContent = text;
+  if (text !== '') message.scrollIntoView({ block: 'nearest' });
+}
+
+async function enrol(approver: string): Promise<void> {
+  if (isCreating) return;
+  isCreating = true;
+  showMessage('');
+  try {
+    const existing = entriesOf(approver).map(({ credentialId }) => credentialId);
+    const { credentialId, publicKey } = await createPasskey(approver, existing);
+    const entry = {
+      approver,
+      credentialId: toBase64Url(credentialId),
+      publicKey: toBase64Url(publicKey),
+      fingerprint: toHex(await sha256(publicKey)),
+    };
+    keep(entry);
+    furtherBox.checked = existing.length > 0;
+    showEntry(entry);
+    element('result', HTMLElement).querySelector('h2')?.focus();
+  } catch (error) {
+    showMessage(error instanceof Error ? error.message : String(error));
+  } finally {
+    isCreating = false;
+  }
+}
+
+function restore(): void {
+  loadEntries();
+  const [latest] = entries;
+  if (latest !== undefined) showEntry(latest);
 }
 
 element('enrol-form', HTMLFormElement).addEventListener('submit', (event) => {
   event.preventDefault();
-  message.textContent = '';
-  enrol().catch((error: unknown) => {
-    message.textContent = error instanceof Error ? error.message : String(error);
-  });
+  const [existing] = entriesOf(approverBox.value);
+  if (existing === undefined) {
+    void enrol(approverBox.value);
+    return;
+  }
+  showEntry(existing);
+  showMessage(`You already created a passkey for ${existing.approver} in this browser. Its entry is below.`);
 });
-element('copy', HTMLButtonElement).addEventListener('click', () => {
-  const block = element('block', HTMLElement).textContent ?? '';
-  navigator.clipboard.writeText(block).then(
-    () => {
-      message.textContent = 'Copied.';
-    },
-    () => {
-      message.textContent = 'The browser denied clipboard access. Select and copy the text instead.';
-    },
-  );
+element('another', HTMLButtonElement).addEventListener('click', () => {
+  if (shown !== undefined) void enrol(shown.approver);
 });
+furtherBox.addEventListener('change', drawBlock);
+element('copy', HTMLButtonElement).addEventListener('click', async () => {
+  try {
+    await navigator.clipboard.writeText(element('block', HTMLElement).textContent ?? '');
+    copied.textContent = 'Copied.';
+  } catch {
+    copied.textContent = 'The browser denied clipboard access. Select and copy the text instead.';
+  }
+});
+// This comes after the browser has restored the checkbox, and also on the way back from its cache.
+window.addEventListener('pageshow', restore);

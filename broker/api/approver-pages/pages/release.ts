@@ -68,6 +68,8 @@ export function manifestPart(bytes: Uint8Array, count: number): Node[] {
   if (lines.length !== count || files.length !== count)
     throw new Error('the list does not have the files that this request counts: do not approve it');
   const preview = files.slice(0, PREVIEWED_FILES).map(([, , name = '']) => node('li', '', identity(name)));
+  const others = count - preview.length;
+  if (others > 0) preview.push(node('li', '', node('strong', '', `and ${others} more`)));
   const all = node('ol', 'lines');
   for (const [, digest = '', name = ''] of files)
     all.append(node('li', '', node('span', 'line-text', name, node('div', 'digest', digest))));

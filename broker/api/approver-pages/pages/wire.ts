@@ -12,9 +12,24 @@ export class Refused extends Error {
   }
 }
 
-export async function callApi<T>(name: PageCallName, body: object): Promise<T> {
-  let answer: PageResponse;
+export function isRefusal(error: unknown, ...reasons: readonly PageRefusal[]): boolean {
+  return error instanceof Refused && reasons.includes(error.reason);
+}
+
+/** The gateway answers within 15 seconds, even if the broker does not. An attachment can have a megabyte. */
+const DEADLINE_MS = 20_000;
+const ATTACHMENT_DEADLINE_MS = 60_000;
+
+/** @throws Refused, with the reason `unavailable` if no answer of the broker's arrives, or if `signal` aborts */
+export async function callApi<T>(name: PageCallName, body: object, signal?: AbortSignal): Promise<T> {
+  // `AbortSignal.any` is missing on older phones that have passkeys.
+  const controller = new AbortController();
+  const abort = (): void => controller.abort();
+  const deadline = setTimeout(abort, name === 'attachment' ? ATTACHMENT_DEADLINE_MS : DEADLINE_MS);
+  signal?.addEventListener('abort', abort);
+  let answer: PageResponse | null;
   try {
+    signal?.throwIfAborted();
     const response = await fetch(`/api/${name}`, {
       method: 'POST',
       headers: { 'content-type': 'application/json' },
@@ -22,13 +37,21 @@ export async function callApi<T>(name: PageCallName, body: object): Promise<T> {
       credentials: 'same-origin',
       cache: 'no-store',
       redirect: 'error',
+      signal: controller.signal,
     });
-    answer = (await response.json()) as PageResponse;
-  } catch (cause) {
-    throw new Refused('unavailable', `the broker cannot be reached: ${String(cause)}`);
+    answer = (await response.json()) as PageResponse | null;
+  } catch {
+    // The browser's own text, such as `TypeError: Failed to fetch`, would tell an approver nothing more.
+    answer = null;
+  } finally {
+    clearTimeout(deadline);
+    signal?.removeEventListener('abort', abort);
   }
-  if (!answer.ok) throw new Refused(answer.reason, answer.message);
-  return answer.body as T;
+  // A proxy may answer in the broker's place, also with JSON.
+  if (answer?.ok === true && answer.body instanceof Object) return answer.body as T;
+  if (answer?.ok === false && typeof answer.reason === 'string')
+    throw new Refused(answer.reason, answer.message);
+  throw new Refused('unavailable', 'the broker did not answer');
 }
 
 export function element<T extends HTMLElement>(id: string, kind: abstract new () => T): T {
@@ -62,6 +85,6 @@ export function passkeyErrorMessage(error: unknown): string {
   if (error instanceof DOMException && error.name === 'NotAllowedError')
     return 'the passkey was not used: the prompt was cancelled or timed out, or this device has no passkey for this site';
   if (error instanceof DOMException && error.name === 'InvalidStateError')
-    return 'this device already has a passkey for that id';
+    return 'this device already has a passkey for that id: its entry is below';
   return error instanceof Error ? error.message : String(error);
 }
