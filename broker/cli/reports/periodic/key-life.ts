@@ -143,22 +143,32 @@ async function destructionHistory(logs: Logs, own: readonly Change[], { until }:
 
 /** The broker logs several steps for one destruction, of which the period's last stands for all. */
 function destructionsIn(history: readonly Change[], period: ClosedPeriod, votes: Votes): Destruction[] {
-  const requests = new Map<string, Change>();
   const found = new Map<string, Destruction>();
+  for (const { change, step, request } of stepsIn(history)) {
+    if (!isWithin(change, period)) continue;
+    if (step === 'scheduled' || step === 'cancelled') {
+      found.set(entryId(change), { ...withActor(change), ...votes.of([change]), step });
+      continue;
+    }
+    const version = versionOf(change);
+    if (found.get(version)?.step === 'destroyed') continue;
+    const approved = request === undefined ? UNKNOWN_APPROVERS : votes.of([request]);
+    found.set(version, { ...change, ...approved, step });
+  }
+  return [...found.values()].sort(byTime);
+}
+
+/** Yields each step with the request that was pending for its version. */
+function* stepsIn(history: readonly Change[]) {
+  const requests = new Map<string, Change>();
   for (const change of history) {
     const version = versionOf(change);
     const request = requests.get(version);
     const step = stepOf(change, request);
     if (step === 'scheduled') requests.set(version, change);
     if (step === 'cancelled' && change.outcome === 'done') requests.delete(version);
-    if (step === undefined || !isWithin(change, period)) continue;
-    if (step === 'scheduled' || step === 'cancelled') {
-      found.set(entryId(change), { ...withActor(change), ...votes.of([change]), step });
-    } else if (found.get(version)?.step !== 'destroyed') {
-      found.set(version, { ...change, ...(request ? votes.of([request]) : UNKNOWN_APPROVERS), step });
-    }
+    if (step !== undefined) yield { change, step, request };
   }
-  return [...found.values()].sort(byTime);
 }
 
 /** @param request the destruction that is pending for the version */
