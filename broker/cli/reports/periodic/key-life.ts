@@ -85,11 +85,14 @@ const CHANGES_A_KEY: Readonly<Record<ChangingMethod, boolean>> = {
   'Approvals.Withdraw': false,
   'Approvals.AcceptState': false,
 };
+/** The broker's own changes, for which there is no method. */
+const OWN_CHANGES = new Map([
+  ['init', 'Create key'],
+  ['remove-unfinished', 'Remove an unfinished object of'],
+]);
 const KEY_OPERATIONS: ReadonlySet<string> = new Set([
   ...Object.entries(CHANGES_A_KEY).flatMap(([method, isListed]) => (isListed ? method : [])),
-  // The broker's own changes, for which there is no method.
-  'init',
-  'remove-unfinished',
+  ...OWN_CHANGES.keys(),
 ]);
 
 const DESTROY = 'Admin.DestroyKeyVersion';
@@ -114,12 +117,13 @@ export async function keyLifeIn(logs: Logs, changes: readonly Change[], period: 
 
 /** Describes a change in a few words, such as `Destroy shop/cards@1`. */
 export function describeKeyChange(change: KeyChange | Destruction): string {
-  const what = 'step' in change ? `${STEPS[change.step]} ${versionOf(change)}` : describeChange(change);
+  const verb = 'step' in change ? STEPS[change.step] : OWN_CHANGES.get(change.operation);
+  const what = verb === undefined ? describeChange(change) : `${verb} ${versionOf(change)}`;
   return change.outcome === 'unknown' ? `${what} (outcome not logged)` : what;
 }
 
-export function versionOf({ key, version }: Change): string {
-  return `${key}@${version}`;
+export function versionOf({ key = '', version }: Change): string {
+  return version ? `${key}@${version}` : key;
 }
 
 function mayHaveChangedKey({ operation, outcome, version }: Change): boolean {

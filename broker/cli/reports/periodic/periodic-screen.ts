@@ -18,7 +18,7 @@ import { describeChange } from '../log-records.ts';
 import { type Destruction, describeKeyChange } from './key-life.ts';
 import type { PeriodicReport } from './periodic.ts';
 import { totalsOf } from './periodic-document.ts';
-import { CAUSES, neededApproval, type UnapprovedUse, usesText, useText } from './unapproved-uses.ts';
+import { neededApproval, usesText } from './unapproved-uses.ts';
 
 export function periodicScreen(report: PeriodicReport): Screen {
   const [worstNews = report.headline.text, ...otherNews] = report.news;
@@ -67,13 +67,6 @@ export function periodicScreen(report: PeriodicReport): Screen {
     lists: [
       { title: 'What to do', items: [...stepsOf(report)], least: 2 },
       { title: 'Also note', items: isQuiet ? [] : [...otherNews, ...caveats], least: 3 },
-      {
-        title: 'Uses without approval, newest first',
-        items: report.unapprovedUses
-          .filter((use) => neededApproval(use) && use.cause !== 'emergency')
-          .toReversed()
-          .map(unapprovedLine),
-      },
       { title: 'Destructions, newest first', items: report.destructions.toReversed().map(destructionLine) },
       {
         title: 'Access changes, most dangerous first',
@@ -124,10 +117,6 @@ function unapprovedTotal({ unapprovedUses, unreadPolicies, gaps, acceptedGaps }:
     2,
   );
   return others === '' ? none : `${none}, except what never needed it: ${others}`;
-}
-
-function unapprovedLine(use: UnapprovedUse): string {
-  return `${formatTime(use.time)} ${useText(use)}, under ${someOf(use.rules)}: ${CAUSES[use.cause]}`;
 }
 
 function destructionLine(one: Destruction): string {

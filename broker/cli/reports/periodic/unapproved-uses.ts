@@ -107,9 +107,8 @@ export function unreadPolicyGaps({ unreadPolicies }: UnapprovedUses): Gap[] {
   ];
 }
 
-/** Returns, for example, `release/code by spiffe://example.org/ci (sign, 2 uses)`. */
-export function useText({ key, workload, operation, count }: UnapprovedUse): string {
-  return `${key} by ${workload} (${operation}, ${usesText(count)})`;
+export function useText({ key, workload, operation, count, cause }: UnapprovedUse): string {
+  return `${key} by ${workload} (${operation}, ${usesText(count)}: ${CAUSES[cause]})`;
 }
 
 export function usesText(count: number): string {
