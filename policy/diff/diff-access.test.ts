@@ -114,7 +114,7 @@ describe('the search', () => {
   it('reports raw signing with a typed key, which may be exempt', () => {
     const result = diff([rule('a')], [rule('a'), rule('b', { operations: ['sign'] })]);
     expect(result.access).toMatchObject([{ change: 'gains', operation: 'sign', isTypedKey: true }]);
-    expect(diffLines(result).at(-1)).toContain('--raw-signing');
+    expect(diffLines(result)[0]).toContain('--raw-signing');
   });
 
   it('reports the operations that a guess limit forbids', () => {

@@ -40,6 +40,8 @@ describe('diffLines', () => {
       { ...SIGNS, id: 'random', keys: undefined, algorithms: undefined, operations: ['random'] },
     ]);
     expect(lines(before, after)).toEqual([
+      'spiffe://example.org/ns/payments/sa/* gains sign with payments/jwt (ES384), by signs',
+      'spiffe://example.org/ns/payments/sa/* gains random, by random',
       'rule signs changed',
       '  algorithms: adds "ES384"',
       '  description: "more"',
@@ -47,9 +49,7 @@ describe('diffLines', () => {
       'rule random added',
       '  workloads: ["spiffe://example.org/ns/payments/sa/*"]',
       '  operations: ["random"]',
-      'spiffe://example.org/ns/payments/sa/* gains sign with payments/jwt (ES384), by signs',
       'spiffe://example.org/legacy loses sign with payments/jwt (ES256): no rule allows it',
-      'spiffe://example.org/ns/payments/sa/* gains random, by random',
     ]);
   });
 
@@ -94,15 +94,17 @@ describe('diffLines', () => {
     const elsewhere = { ...SIGNS, id: 'elsewhere', keys: ['billing/jwt'] };
     const taken =
       ': mints makes that a key for typed signing, which signs bare bytes only where it was made with --raw-signing';
-    expect(lines(file([SIGNS, other, elsewhere]), file([SIGNS, other, elsewhere, mints])).slice(5)).toEqual([
+    expect(
+      lines(file([SIGNS, other, elsewhere]), file([SIGNS, other, elsewhere, mints])).toSpliced(1, 5),
+    ).toEqual([
       'spiffe://example.org/mint gains sign-jwt with payments/* (ES256), by mints',
       `spiffe://example.org/ns/payments/sa/* loses sign with payments/jwt (ES256)${taken}`,
       `spiffe://example.org/other loses sign with payments/* (ES256)${taken}`,
     ]);
     expect(lines(file([SIGNS, mints]), file([SIGNS]))).toEqual([
+      'spiffe://example.org/ns/payments/sa/* gains sign with payments/jwt (ES256), by signs: raw signing is no longer refused, because no typed signing rule remains, unless the key has made a typed signature',
       'rule mints removed',
       'spiffe://example.org/mint loses sign-jwt with payments/* (ES256): no rule allows it',
-      'spiffe://example.org/ns/payments/sa/* gains sign with payments/jwt (ES256), by signs: raw signing is no longer refused, because no typed signing rule remains, unless the key has made a typed signature',
     ]);
   });
 
@@ -118,9 +120,9 @@ describe('diffLines', () => {
     const role = { id: 'auditors', members: ['spiffe://example.org/a'], allow: { methods: ['Audit.*'] } };
     const now = { ...role, allow: { methods: ['Audit.*', 'Admin.GetStatus'] } };
     expect(lines(file([], { roles: [role] }), file([], { roles: [now] }))).toEqual([
+      '[new power] the role auditors changed: it now allows Admin.GetStatus; so spiffe://example.org/a can call Admin.GetStatus for every key',
       'role auditors changed',
       '  allow.methods: adds "Admin.GetStatus"',
-      'somebody may gain by the change to role auditors',
     ]);
   });
 
@@ -135,10 +137,10 @@ describe('diffLines', () => {
     const calendars = { holidays: ['2026-12-25'], freeze: ['2026-12-24'] };
     const later = { ...calendars, freeze: ['2026-12-31'] };
     expect(lines(file(rules, { calendars }), file(rules, { calendars: later }))).toEqual([
+      wider('payments/one', 'one', 'windows'),
       'calendar freeze changed',
       '  entries: adds "2026-12-31"',
       '  entries: drops "2026-12-24"',
-      wider('payments/one', 'one', 'windows'),
     ]);
   });
 
@@ -147,7 +149,7 @@ describe('diffLines', () => {
     expect(lines(file([SIGNS]), file([when])).slice(-1)).toEqual([
       'spiffe://example.org/ns/payments/sa/* keeps sign with payments/jwt (ES256), by signs, under other conditions',
     ]);
-    expect(lines(file([when]), file([SIGNS])).slice(-1)).toEqual([wider('payments/jwt', 'signs', 'when')]);
+    expect(lines(file([when]), file([SIGNS]))[0]).toBe(wider('payments/jwt', 'signs', 'when'));
   });
 
   describe('approval changes', () => {
@@ -174,15 +176,17 @@ describe('diffLines', () => {
     test('reports a changed or removed quorum', () => {
       const looser = { ...settles, quorum: { ...settles.quorum, approvals: 1, blind: true } };
       expect(lines(file([settles], people), file([looser], people))).toEqual([
+        '[danger: weaker control] the rule signs changed: it now needs 1 approval of treasury, within 15m, blind true, instead of 2 approvals of treasury, within 15m; anna and ben can approve sign with payments/jwt under the rule signs',
+        wider('payments/jwt', 'signs', 'quorum.approvals, quorum.blind'),
         'rule signs changed',
         '  quorum: 2 approvals of treasury becomes 1 approval of treasury',
         '  quorum.blind: true',
-        wider('payments/jwt', 'signs', 'quorum.approvals, quorum.blind'),
       ]);
       expect(lines(file([settles], people), file([SIGNS], people))).toEqual([
+        '[danger: weaker control] the rule signs changed: it no longer needs approval',
+        wider('payments/jwt', 'signs', 'quorum').replace(', by', ' without approval, by'),
         'rule signs changed',
         '  quorum: no longer given, was 2 approvals of treasury, within 15m',
-        wider('payments/jwt', 'signs', 'quorum').replace(', by', ' without approval, by'),
       ]);
     });
 
@@ -203,16 +207,17 @@ describe('diffLines', () => {
 
     test('says that the methods of a removed lifecycle rule run without approval', () => {
       const lifecycle = [{ id: 'new-keys', ...guardingOnly('Admin.CreateKey'), quorum: settles.quorum }];
-      expect(lines(file([], { ...people, lifecycle }), file([], people))[0]).toContain('without approval');
+      expect(lines(file([], { ...people, lifecycle }), file([], people))[1]).toContain('without approval');
     });
 
     test('reports group membership changes and the affected rules', () => {
       const moved = { ...people, groups: { treasury: ['ben', 'anna'], others: ['anna'] } };
       expect(lines(file([settles, other], people), file([settles, other], moved))).toEqual([
+        "[new power] anna joined the approvers' group others, and so can approve sign with payments/other under the rule other",
+        wider('payments/other', 'other', 'quorum.of.anna'),
         'group others changed',
         '  gains anna',
         '  loses ben',
-        wider('payments/other', 'other', 'quorum.of.anna'),
       ]);
     });
 
@@ -226,6 +231,10 @@ describe('diffLines', () => {
         ],
       };
       expect(lines(file([settles, other], people), file([settles, other], rotated))).toEqual([
+        expect.stringMatching(/new key of anna can approve sign with payments\/jwt under the rule signs$/),
+        expect.stringMatching(/new key of ben can approve .* rule signs; .* rule other$/),
+        wider('payments/jwt', 'signs', 'quorum.of.anna.keys, quorum.of.ben.keys'),
+        wider('payments/other', 'other', 'quorum.of.ben.keys'),
         'approver anna changed',
         `  gains the key ${JSON.stringify(key(1))}`,
         `  loses the key ${JSON.stringify(key(0))}`,
@@ -234,22 +243,17 @@ describe('diffLines', () => {
         `  gains the key ${JSON.stringify(key(0))}`,
         `  loses the key ${JSON.stringify(key(1))}`,
         '  open approvals lose the votes made with a removed key, and keep the others',
-        wider('payments/jwt', 'signs', 'quorum.of.anna.keys, quorum.of.ben.keys'),
-        wider('payments/other', 'other', 'quorum.of.ben.keys'),
       ]);
     });
 
     test('explains the effect of adding or removing governance', () => {
       const governed = { ...people, governance: { approvals: 2, of: 'treasury', within: '1d' } };
       expect(lines(file([], people), file([], governed))).toEqual([
+        '[danger: power over the policy] a change of the policy now needs 2 approvals of treasury, within 1d; anna and ben can approve policy changes',
         'governance added: from then on a changed file alone changes nothing',
         '  governance: 2 approvals of treasury, within 1d',
-        'no workload gains or loses anything',
       ]);
-      const role = { id: 'export', members: ['spiffe://example.org/job'], allow: { methods: ['Audit.*'] } };
-      const withRole = { ...people, roles: [role] };
-      expect(lines(file([], withRole), file([], governed)).at(-1)).toBe('no workload gains anything');
-      expect(lines(file([], governed), file([], people))[0]).toBe(
+      expect(lines(file([], governed), file([], people))[1]).toBe(
         'governance removed: from then on whoever can write the policy file changes the policy, and nobody has to agree',
       );
     });

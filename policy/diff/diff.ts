@@ -4,17 +4,23 @@ import { type CarryPlan, planCarry } from '../load/carry.ts';
 import type { PolicyOptions } from '../load/load.ts';
 import { type PolicyText, readPolicyText } from '../load/policy-text.ts';
 import type { SourceIssue } from '../source/source-issue.ts';
-import { type AccessSearch, accessChanges, foundChanges } from './diff-access.ts';
+import { type AccessChange, type AccessSearch, accessChanges, foundChanges } from './diff-access.ts';
 import { type PartChange, partChanges } from './diff-parts.ts';
+import { foundGains } from './found-gains.ts';
 import { rawDecryptionGains } from './freed-raw-decryption.ts';
+import type { Gain } from './gain-ranks.ts';
 import { movedKeyLines } from './key-entries.ts';
 import type { EndingOverlap } from './lasting-overlaps.ts';
 import { otherGains } from './other-gains.ts';
+import { rankChange } from './ranked-change.ts';
 import { unanimityWarnings } from './spare-approvers.ts';
 import { voidedRules } from './voided-rules.ts';
+import { writtenPolicy } from './wider-terms.ts';
 
 export type PolicyDiff = AccessSearch & {
   readonly parts: readonly PartChange[];
+  /** Who gains which power, most dangerous first. */
+  readonly gains?: readonly Gain[];
   /** The changed items, such as roles, that may grant a power that `access` does not cover. */
   readonly otherGains?: readonly string[];
   /** The rules under which open requests and unused approvals become void. */
@@ -72,6 +78,7 @@ export function diffPolicyTexts(
   return {
     ok: true,
     diff: {
+      gains: rankedGains(before, after, found, others.found),
       parts,
       ...search,
       ...(kept.length + afresh.length > 0 && { counts: { kept, afresh } }),
@@ -81,4 +88,18 @@ export function diffPolicyTexts(
       voids,
     },
   };
+}
+
+function rankedGains(
+  before: PolicyText,
+  after: PolicyText,
+  access: readonly AccessChange[],
+  otherItems: readonly string[],
+): Gain[] {
+  const change = { before: writtenPolicy(before), after: writtenPolicy(after) };
+  const { gains } = rankChange(change, foundGains(before, after, access, otherItems));
+  return gains.map(({ rank, text, ...source }) => {
+    const item = 'kind' in source ? source.name : source.item;
+    return item === undefined ? { rank, text } : { rank, text, item };
+  });
 }

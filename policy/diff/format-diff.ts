@@ -1,9 +1,11 @@
 /** Formats a policy diff as text, for `policy diff`, approval documents and audit entries. */
 
+import { escapeHidden } from '../names/display-text.ts';
 import { changedValueLines, replacementLine } from './changed-values.ts';
 import type { PolicyDiff } from './diff.ts';
 import { type AccessChange, foundChanges } from './diff-access.ts';
 import type { FieldChange, PartChange } from './diff-parts.ts';
+import { type Gain, markedLine } from './gain-ranks.ts';
 import { endingOverlapLine } from './lasting-overlaps.ts';
 import { peopleFirst } from './logged-lines.ts';
 import { quorumLines } from './quorum-lines.ts';
@@ -13,7 +15,6 @@ export const INCOMPLETE =
   'incomplete: the policies are too intricate to compare in full, so assume gains that are not listed here';
 export const RAW_SIGNING_OPENS =
   ': raw signing is no longer refused, because no typed signing rule remains, unless the key has made a typed signature';
-const MAX_SHORT_LINES = 50;
 /** The diff searches these parts for gains, but not for losses. */
 const PEOPLE_PARTS: ReadonlySet<string> = new Set(['role', 'tenant', 'group', 'approver']);
 const LIFECYCLE_REMOVED = ': its methods run without approval, unless another lifecycle rule covers them';
@@ -22,51 +23,76 @@ const LOST_VOTES = 'open approvals lose the votes made with a removed key, and k
 /** Takes a passkey's `publicKey`. The caller supplies it because this module has no cryptography. */
 type Fingerprint = (publicKey: string) => string;
 
+/** The lines of a diff, by subject. */
+interface Sections {
+  readonly caveats: readonly string[];
+  /** The counts that start afresh, and the overlaps that end. */
+  readonly notices: readonly string[];
+  readonly warnings: readonly string[];
+  /** The changed items and fields, and who loses what. */
+  readonly edit: readonly string[];
+}
+
+/** Audit entries, responses and pages show only the start of a long diff, so the most dangerous lines come first. */
 export function diffLines(diff: PolicyDiff, fingerprint?: Fingerprint): string[] {
-  const { afresh = [], kept = [] } = diff.counts ?? {};
-  // An audit entry has room only for the first lines, and must show a fresh start.
-  return [...afresh, ...withEndingOverlaps(diff, fingerprint), ...kept];
+  const { caveats, notices, warnings, edit } = sectionsOf(diff, fingerprint);
+  const { gains = [], parts, counts } = diff;
+  const { wider = [], worse = [] } = Object.groupBy(gains, ({ rank }) =>
+    rank === 'wider access' ? 'wider' : 'worse',
+  );
+  const saysNobody = isWithoutGain(diff) && foundChanges(diff).length === 0;
+  return [
+    ...caveats,
+    ...worse.map(gainLine),
+    ...notices,
+    ...wider.map(gainLine),
+    ...warnings,
+    ...edit,
+    ...(saysNobody ? [noGainLine(parts)] : []),
+    ...(counts?.kept ?? []),
+  ];
 }
 
-function withEndingOverlaps(diff: PolicyDiff, fingerprint?: Fingerprint): string[] {
-  const lines = changeLines(diff, fingerprint);
-  const ending = new Set(diff.endingOverlaps?.map(endingOverlapLine));
-  if (ending.size === 0) return lines;
-  // They come early, because only the start of a long diff is shown.
-  const rest = lines.filter((line) => line !== noGainLine(diff.parts));
-  const start = diff.isCut ? 1 : 0;
-  return [...rest.slice(0, start), ...ending, ...rest.slice(start)];
+/** Splits the same lines for approvers, who read `summary` first. Each is escaped, so that no value starts a line. */
+export function requestParts(diff: PolicyDiff, fingerprint: Fingerprint): Record<'summary' | 'edit', string> {
+  const { caveats, notices, warnings, edit } = sectionsOf(diff, fingerprint);
+  const gains = isWithoutGain(diff) ? ['nobody gains anything'] : (diff.gains ?? []).map(markedLine);
+  const textOf = (lines: readonly string[]): string => lines.map((line) => escapeHidden(line)).join('\n');
+  return {
+    summary: textOf([...caveats, ...gains, ...notices, ...warnings]),
+    edit: textOf([...edit, ...(diff.counts?.kept ?? [])]),
+  };
 }
 
-function changeLines(diff: PolicyDiff, fingerprint?: Fingerprint): string[] {
-  const { parts, otherGains = [], voids = [], movedKeys = [], unanimous = [] } = diff;
-  const access = foundChanges(diff);
-  const edits = [...peopleFirst(parts.flatMap((part) => partLines(part, fingerprint))), ...movedKeys];
+function sectionsOf(diff: PolicyDiff, fingerprint?: Fingerprint): Sections {
+  const { parts, voids = [], movedKeys = [], unanimous = [], counts, endingOverlaps = [] } = diff;
   const voided = voids.length > 0 ? [voidWarning(voids)] : [];
-  const warnings = [...unanimous, ...voided].map((text) => `warning: ${text}`);
-  if (!diff.isCut && access.length === 0 && otherGains.length === 0)
-    return [...edits, noGainLine(parts), ...warnings];
-  const caveat = diff.isCut ? [INCOMPLETE] : [];
-  const others = otherGains.map(otherGainLine);
-  if (edits.length + access.length <= MAX_SHORT_LINES)
-    return [...caveat, ...edits, ...access.map((one) => accessLine(one)), ...others, ...warnings];
-  // Audit entries, responses and pages show only the start of a long diff, so its gains come first.
-  const gains = mergedLines(access.filter(({ change }) => change === 'gains'));
-  const rest = mergedLines(access.filter(({ change }) => change !== 'gains'));
-  return [...caveat, ...others, ...gains, ...warnings, ...edits, ...rest];
+  const losses = mergedChanges(foundChanges(diff).filter(({ change }) => change !== 'gains'));
+  return {
+    caveats: diff.isCut ? [INCOMPLETE] : [],
+    notices: [...(counts?.afresh ?? []), ...new Set(endingOverlaps.map(endingOverlapLine))],
+    warnings: [...unanimous, ...voided].map((text) => `warning: ${text}`),
+    edit: [
+      ...peopleFirst(parts.flatMap((part) => partLines(part, fingerprint))),
+      ...movedKeys,
+      ...losses.map(({ text }) => text),
+    ],
+  };
 }
 
-export function otherGainLine(item: string): string {
-  return `somebody may gain by the change to ${item}`;
+function isWithoutGain({ isCut, gains = [], otherGains = [], endingOverlaps = [] }: PolicyDiff): boolean {
+  return !isCut && gains.length + otherGains.length + endingOverlaps.length === 0;
+}
+
+/** A workload's gain has no mark, because every reader of audit entries finds it by its first word. */
+function gainLine(gain: Gain): string {
+  return gain.item === undefined ? gain.text : markedLine(gain);
 }
 
 function noGainLine(parts: readonly PartChange[]): string {
   if (parts.length === 0) return 'no difference';
-  // New governance gives its approvers a vote, and whoever could change the policy alone loses that power.
-  const addsGovernance = parts.some(({ part, change }) => part === 'governance' && change === 'added');
-  const who = addsGovernance ? 'no workload' : 'nobody';
   const mayLose = parts.some(({ part, change }) => change !== 'added' && PEOPLE_PARTS.has(part));
-  return mayLose ? `${who} gains anything` : `${who} gains or loses anything`;
+  return mayLose ? 'nobody gains anything' : 'nobody gains or loses anything';
 }
 
 function partLines(changed: PartChange, fingerprint?: Fingerprint): string[] {
@@ -80,11 +106,11 @@ function partLines(changed: PartChange, fingerprint?: Fingerprint): string[] {
 }
 
 /** Gives one line to changes that differ only in their operation. */
-export function mergedLines(access: readonly AccessChange[]): string[] {
+export function mergedChanges(access: readonly AccessChange[]): { first: AccessChange; text: string }[] {
   const alike = Map.groupBy(access, (one) => accessLine(one, ''));
   return [...alike.values()].flatMap((group) => {
     const operations = group.map(({ operation }) => operation).join(', ');
-    return group.slice(0, 1).map((first) => accessLine(first, operations));
+    return group.slice(0, 1).map((first) => ({ first, text: accessLine(first, operations) }));
   });
 }
 

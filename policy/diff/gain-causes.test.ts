@@ -31,9 +31,12 @@ describe('a renamed rule', () => {
     ['approved', 'five', 'if votes is frozen, its new id approved is not'],
     ['a', 'b', 'if votes is frozen, its new id a is not; if five is frozen, its new id b is not'],
   ])('only escapes a freeze, as %s beside %s', (voted, free, cause) => {
-    expect(gains(pair('votes', 'five'), pair(voted, free))).toBe(
+    expect(gains(pair('votes', 'five'), pair(voted, free)).split('\n')).toEqual([
+      ...(voted === 'votes'
+        ? []
+        : [expect.stringContaining(`anna can approve sign with k under the rule ${voted}`)]),
       `${W} gains wider sign with k, by ${voted}, ${free}: ${cause}`,
-    );
+    ]);
   });
 
   it('also escapes dormancy', () => {

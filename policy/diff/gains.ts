@@ -1,8 +1,9 @@
 /** Extracts from a diff what the commands that change a policy print: who gains what. */
 
+import { isIdOf, type Tenant } from '../tenant.ts';
 import type { PolicyDiff } from './diff.ts';
 import { type AccessChange, foundChanges } from './diff-access.ts';
-import { mergedLines, otherGainLine, RAW_SIGNING_OPENS } from './format-diff.ts';
+import { accessLine, RAW_SIGNING_OPENS } from './format-diff.ts';
 
 export interface PolicyGains {
   readonly lines: readonly string[];
@@ -17,19 +18,23 @@ export const UNKNOWN_GAINS: PolicyGains = { lines: [], isIncomplete: true };
 
 /** @param settledKeys keys whose raw signing no typed rule changes: they were created for it, or have made a typed signature */
 export function gainsOf(diff: PolicyDiff, settledKeys: readonly string[] = []): PolicyGains {
-  const others = (diff.otherGains ?? []).map(otherGainLine);
-  const access = accessGains(diff).filter((one) => !one.opensRawSigning || !settledKeys.includes(one.keys));
-  return { lines: [...others, ...mergedLines(access)], isIncomplete: diff.isCut };
+  const settled = accessGains(diff).filter((one) => one.opensRawSigning && settledKeys.includes(one.keys));
+  const unreal = new Set(settled.map((one) => accessLine(one)));
+  const lines = (diff.gains ?? []).map(({ text }) => text).filter((text) => !unreal.has(text));
+  return { lines, isIncomplete: diff.isCut };
 }
 
-/** Names no workload, key or rule, for a tenant whose diff mentions the platform's. */
-export function anonymousGainsOf(diff: PolicyDiff): PolicyGains {
-  const lines = accessGains(diff).map(({ operation, opensRawSigning }) => {
+/** Names only the tenant's own items, for a tenant whose diff mentions the platform's workloads, keys or rules. */
+export function anonymousGainsOf(diff: PolicyDiff, tenant: Tenant | undefined): PolicyGains {
+  const ofItems = (diff.gains ?? []).flatMap(({ item, text }) => {
+    if (item === undefined) return [];
+    return tenant !== undefined && isIdOf(tenant, item) ? text : 'a rule of the platform may allow more';
+  });
+  const ofWorkloads = accessGains(diff).map(({ operation, opensRawSigning }) => {
     const why = opensRawSigning ? RAW_SIGNING_OPENS : '';
     return `a workload gains ${operation} with a key of this tenant${why}`;
   });
-  if (diff.otherGains?.length) lines.push(otherGainLine("this tenant's file"));
-  return { lines: [...new Set(lines)], isIncomplete: diff.isCut };
+  return { lines: [...new Set([...ofItems, ...ofWorkloads])], isIncomplete: diff.isCut };
 }
 
 function accessGains(diff: PolicyDiff): AccessChange[] {

@@ -73,7 +73,9 @@ it("counts a lower limit of the platform as restrictive, also over a tenant's ru
 it("finds a gain if the platform's rule for `decrypt` no longer holds a tenant's for `decrypt-raw`", () => {
   const raw = [{ operations: ['decrypt-raw'] }];
   const before: Rules = [[{ operations: ['decrypt'], ...limit(5) }], raw];
-  expect(diff(before, [[], raw])).toContain('somebody may gain by the change to rule main');
+  expect(diff(before, [[], raw])).toContain(
+    'the change to the rule main may allow spiffe://example.org/shop/api more',
+  );
   expect(possibleGain(policy(before), policy([[], raw]))).toContain('`shop.signs` may allow');
 });
 

@@ -15,7 +15,7 @@ interface KeyEntry {
 }
 
 /** The entries that some key has before and after a change. At most one is undefined. */
-interface KeyEntryPair {
+export interface KeyEntryPair {
   readonly old: KeyEntry | undefined;
   readonly next: KeyEntry | undefined;
 }
@@ -54,6 +54,16 @@ function moveText(old: KeyEntry | undefined, next: KeyEntry | undefined): string
   if (old === undefined) return `for the keys that join the entry ${next?.id}`;
   if (next === undefined) return `for the keys that leave the entry ${old.id}`;
   return `for the keys that move from the entry ${old.id} to ${next.id}`;
+}
+
+/** Names the keys of a pair, such as `shop/* of the entry cards`. */
+export function keysOfPair({ old, next }: KeyEntryPair): string {
+  const was = old?.keys.map(({ text }) => text).join(', ');
+  const now = next?.keys.map(({ text }) => text).join(', ');
+  if (old === undefined) return `${now} that join the entry ${next?.id}`;
+  if (next === undefined) return `${was} that leave the entry ${old.id}`;
+  if (was === now) return `${now} of the entry ${next.id}`;
+  return `${was} that move to the entry ${next.id} for ${now}`;
 }
 
 /** Returns those of `others` that share a key with the entry, and undefined if one of its keys may match none. */

@@ -3,7 +3,7 @@
 import { namesHeirOf } from '../load/lifecycle-guards.ts';
 import type { PolicyText } from '../load/policy-text.ts';
 import { canonical } from '../names/canonical.ts';
-import { matchesPattern } from '../rule/pattern.ts';
+import { matchesPattern, parseKeyPattern } from '../rule/pattern.ts';
 import type { WrittenPolicy } from '../schema/schema.ts';
 import { isIdOf } from '../tenant.ts';
 import type { Direction } from '../terms/direction.ts';
@@ -32,10 +32,7 @@ export function otherGains(before: PolicyText, after: PolicyText): GainSearch {
     approvers: named('approver', widerVoters),
     groups: named('group', widerGroups),
     governance: isWider(GOVERNANCE, old.governance, next.governance) ? ['governance'] : [],
-    lifecycle: named('lifecycle', [
-      ...widerItems(LIFECYCLE, old.lifecycle, next.lifecycle),
-      ...overridingLifecycleRules(before, after),
-    ]),
+    lifecycle: named('lifecycle', widerLifecycleRules(old, next)),
     keys: named('key', widerKeyEntries(before, after)),
     clock: isWider(CLOCK, old.clock, next.clock) ? ['clock'] : [],
     weights: isWider(WEIGHTS, old.weights, next.weights) ? ['weights'] : [],
@@ -88,14 +85,25 @@ function governingGroups({ loaded: { governance, lifecycle } }: PolicyText): Set
   return new Set([...(governance?.groups ?? []), ...lifecycle.flatMap(({ quorum }) => quorum.groups)]);
 }
 
+/** Returns the ids of the lifecycle rules by whose change a method may need fewer or other votes. */
+export function widerLifecycleRules(before: WrittenPolicy, after: WrittenPolicy): string[] {
+  return [
+    ...widerItems(LIFECYCLE, before.lifecycle, after.lifecycle),
+    ...overridingLifecycleRules(before, after),
+  ];
+}
+
 /** A named rule replaces an inherited one, and an inherited rule of the platform replaces a tenant's. */
-function overridingLifecycleRules({ loaded: before }: PolicyText, { loaded: after }: PolicyText): string[] {
-  const isOfTenant = (rule: string) => after.tenants.some((tenant) => isIdOf(tenant, rule));
-  const previous = byId(before.lifecycle);
-  const overriding = after.lifecycle.filter((rule) => {
+function overridingLifecycleRules(before: WrittenPolicy, after: WrittenPolicy): string[] {
+  const isOfTenant = (rule: string) => after.tenants?.some((tenant) => isIdOf(tenant, rule));
+  const coverageIn = ({ lifecycle = [] }: WrittenPolicy) =>
+    lifecycle.map(({ id, methods, keys }) => ({ id, methods, keys: keys?.map(parseKeyPattern) }));
+  const oldRules = coverageIn(before);
+  const previous = byId(oldRules);
+  const overriding = coverageIn(after).filter((rule) => {
     const was = previous.get(rule.id);
     if (canonical([was?.methods, was?.keys]) === canonical([rule.methods, rule.keys])) return false;
-    const others = before.lifecycle.filter((old) => old !== was);
+    const others = oldRules.filter((old) => old !== was);
     return others.some((old) => namesHeirOf(rule, old) || (isOfTenant(old.id) && namesHeirOf(old, rule)));
   });
   return overriding.map(({ id }) => id);

@@ -1,13 +1,18 @@
 /** Decides whether a tenant may read the diff of its own change, which can also name the platform's rules and workloads. */
 
 import type { PolicyText } from '../load/policy-text.ts';
-import { isIdOf } from '../tenant.ts';
+import { isIdOf, type Tenant } from '../tenant.ts';
 import type { PolicyDiff } from './diff.ts';
 import { foundChanges } from './diff-access.ts';
 
+/** Returns the tenant whose file has every changed item. */
+export function changedTenant(after: PolicyText, { parts }: PolicyDiff): Tenant | undefined {
+  return after.loaded.tenants.find((one) => parts.every(({ id }) => isIdOf(one, id)));
+}
+
 /** True if every item, rule and pattern that the diff names comes from one tenant's file. */
 export function isWithinOneTenant(before: PolicyText, after: PolicyText, diff: PolicyDiff): boolean {
-  const tenant = after.loaded.tenants.find((one) => diff.parts.every(({ id }) => isIdOf(one, id)));
+  const tenant = changedTenant(after, diff);
   if (tenant === undefined) return false;
   const access = foundChanges(diff);
   const otherIds = (diff.otherGains ?? []).map((item) => item.slice(item.indexOf(' ') + 1));

@@ -114,7 +114,7 @@ it('requiring a statement is a gain if its claims can make the condition true', 
 it('the policy diff reports that access may widen when a role is allowed more API methods', () => {
   const role = (...methods) => ({ roles: [{ id: 'a', members: RULE.workloads, allow: { methods } }] });
   const [narrow, wide] = [role('Audit.*'), role('Audit.*', 'Admin.GetStatus')];
-  expect(diffLines(diff(narrow, wide)).slice(2)).toEqual(['somebody may gain by the change to role a']);
+  expect(diffLines(diff(narrow, wide))[0]).toContain(`so ${RULE.workloads[0]} can call Admin.GetStatus for`);
   expect(diff(wide, narrow).otherGains).toEqual([]);
 });
 

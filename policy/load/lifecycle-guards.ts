@@ -18,14 +18,18 @@ export const INHERITS_FROM: Readonly<Record<string, readonly string[]>> = {
 
 const CREATING = ['Admin.CreateKey', 'Admin.ImportKey', 'Admin.PrepareKeyVersion', 'Admin.RotateKey'];
 
-const guards = (rule: LoadedLifecycleRule, method: string): boolean =>
-  rule.methods.some((named) => named === method) ||
-  (INHERITS_FROM[method] ?? []).some((parent) => guards(rule, parent));
+type Coverage = Pick<LoadedLifecycleRule, 'methods' | 'keys'>;
+
+/** True if the rule names the method, or one that it inherits from. */
+export function guardsMethod(rule: Pick<Coverage, 'methods'>, method: string): boolean {
+  if (rule.methods.some((named) => named === method)) return true;
+  return (INHERITS_FROM[method] ?? []).some((parent) => guardsMethod(rule, parent));
+}
 
 /** True if `rule` names a method that would otherwise inherit `parent` on some key. */
-export function namesHeirOf({ methods, keys }: LoadedLifecycleRule, parent: LoadedLifecycleRule): boolean {
+export function namesHeirOf({ methods, keys }: Coverage, parent: Coverage): boolean {
   return (
-    methods.some((method) => guards(parent, method)) &&
+    methods.some((method) => guardsMethod(parent, method)) &&
     (keys?.some((key) => parent.keys?.some((other) => patternsOverlap(key, other)) ?? true) ?? true)
   );
 }
@@ -42,7 +46,7 @@ export function checkUnguardedMethods(
   const files = Map.groupBy(rules, ({ id }) => tenantOf(id));
   for (const [i, rule] of rules.entries()) {
     const { id, methods, exceptMethods = [] } = rule;
-    for (const method of exceptMethods.filter((one) => guards(rule, one))) {
+    for (const method of exceptMethods.filter((one) => guardsMethod(rule, one))) {
       report.refuseIfNew(
         ['excepted-but-guarded', id, method],
         ['lifecycle', i, 'except-methods'],
@@ -69,7 +73,7 @@ function isUnguarded(
   { keys }: LoadedLifecycleRule,
   rules: readonly LoadedLifecycleRule[],
 ): boolean {
-  const guarding = rules.filter((rule) => guards(rule, method));
+  const guarding = rules.filter((rule) => guardsMethod(rule, method));
   if (guarding.some((rule) => rule.keys === undefined)) return false;
   if (keys === undefined) return true;
   // A rule for named keys is not expected to guard the log's key.

@@ -141,18 +141,18 @@ describe('the `keys` section of a policy', () => {
     };
     const moved = { ...TOKENS, publish: { as: 'pay' } };
     const none = 'nobody gains or loses anything';
-    const gain = 'somebody may gain by the change to key tokens';
+    const gain = (path: string) => expect.stringContaining(`the verifiers of /${path} trust whoever signs`);
     expect(lines(keys(), keys(TOKENS))).toEqual([
+      gain('payments'),
       'key tokens added: verifiers find its keys below /payments',
-      gain,
     ]);
     expect(lines(keys(TOKENS), keys())).toEqual([
       'key tokens removed: verifiers find its keys below /payments no more',
       none,
     ]);
     expect(lines(keys(TOKENS), keys(moved))).toEqual([
+      gain('pay'),
       'key tokens changed: verifiers find its keys below /payments no more, and below /pay instead',
-      gain,
     ]);
     expect(lines(keys(TOKENS), keys({ ...TOKENS, keys: ['payments/jwt'] }))[0]).toBe('key tokens changed');
   });

@@ -41,13 +41,13 @@ export class ListItems {
     return new TextEncoder().encode(`${lines.join('\n')}\n`);
   }
 
-  /** Returns the text without the items that `other` has too, spelled alike. */
-  without(other: ListItems): Uint8Array {
+  /** Returns the text without the items that `other` has too, spelled alike, unless `isKept` accepts them. */
+  without(other: ListItems, isKept: (item: string) => boolean = () => false): Uint8Array {
     const byName = Map.groupBy(other.#lists(), ({ name }) => name);
     const known = new Map(
       [...byName].map(([name, lists]) => [name, new Set(lists.flatMap(({ items }) => items))]),
     );
-    return this.keeping((item, list) => known.get(list)?.has(item) !== true);
+    return this.keeping((item, list) => known.get(list)?.has(item) !== true || isKept(item));
   }
 
   #lists(): List[] {

@@ -374,6 +374,7 @@ function bareDigestRow(signed: string, digest: string): [string, string] {
 /**
  * Renders every field of the document, and the unsigned facts that the broker reports with it. Lines end in `\n`, and
  * control characters are escaped. The caller has checked `attachment` against the document.
+ * @param restOfContent replaces the content's text, if the caller has printed the other part
  * @throws ActError if `digest` does not match the document
  */
 export function renderApprovalRequest(
@@ -388,6 +389,7 @@ export function renderApprovalRequest(
     readonly keyVersion?: number;
   } = {},
   attachment?: Uint8Array,
+  restOfContent?: string,
 ): string {
   const { onBehalfOf, bound = {} } = act;
   const unbound = Object.entries(claims).filter(([name, value]) => !isBoundClaim(bound, name, value));
@@ -417,7 +419,8 @@ export function renderApprovalRequest(
   const claimed = contextOf({ ...act.context, artefact });
   if (claimed !== undefined) rows.push(['context', "the requester's own claim, NOT VERIFIED by the broker"]);
   for (const [field, text] of contextEntries(claimed)) rows.push([`  ${field}`, text]);
-  const { rows: contentRows, lines = [] } = contentPart(act, digest, attachment);
+  const { rows: contentRows, lines: whole = [] } = contentPart(act, digest, attachment);
+  const lines = restOfContent === undefined ? whole : quoteLines(restOfContent);
   rows.push(...contentRows);
   rows.push(['authority', hex(act.authority)], ['nonce', act.nonce]);
   const at = rows.findIndex(([name]) => name === 'sha-256') + 1;

@@ -3,7 +3,7 @@
 import { overlappingRules } from '../../../policy/decide/tenant-overlaps.ts';
 import { anyGain } from '../../../policy/diff/any-gain.ts';
 import { diffPolicyTexts } from '../../../policy/diff/diff.ts';
-import { diffLines, voidWarning } from '../../../policy/diff/format-diff.ts';
+import { diffLines, requestParts, voidWarning } from '../../../policy/diff/format-diff.ts';
 import { anonymousGainsOf, gainsOf } from '../../../policy/diff/gains.ts';
 import {
   type EndingOverlap,
@@ -12,7 +12,7 @@ import {
   lastingAfter,
   type StoredText,
 } from '../../../policy/diff/lasting-overlaps.ts';
-import { isWithinOneTenant } from '../../../policy/diff/tenant-diff.ts';
+import { changedTenant, isWithinOneTenant } from '../../../policy/diff/tenant-diff.ts';
 import { undoesAny } from '../../../policy/diff/undone-changes.ts';
 import { weakenedQuorums } from '../../../policy/diff/weakened-quorums.ts';
 import { planCarry } from '../../../policy/load/carry.ts';
@@ -130,9 +130,13 @@ function compared(
   const isWithin = isWithinOneTenant(active, next, result.diff);
   const gains = gainsOf(result.diff);
   const ending = endingOverlaps(active, next, options.now);
+  const diff = { ...result.diff, endingOverlaps: ending };
+  const weakened = active.loaded.governance ? [] : weakenedQuorums(active, next, options.now);
+  const needsVotes = active.loaded.governance !== undefined || weakened.length > 0;
   return {
     isCompared: true,
-    differences: diffLines({ ...result.diff, endingOverlaps: ending }, passkeyFingerprint),
+    differences: diffLines(diff, passkeyFingerprint),
+    ...(needsVotes && { forApprovers: requestParts(diff, passkeyFingerprint) }),
     overlapWarning: overlapWarning(ending),
     afreshWarning: firstLines(carry.afresh, 'counts start afresh'),
     isWithinOneTenant: isWithin,
@@ -140,9 +144,9 @@ function compared(
       ...introducedTerms(active.loaded, next.loaded),
       ...(carry.needsLinks ? (['carried counts'] as const) : []),
     ],
-    weakened: active.loaded.governance ? [] : weakenedQuorums(active, next, options.now),
+    weakened,
     counts: { links: carry.links, retired: carry.retired },
-    gains: { operator: gains, tenant: isWithin ? gains : anonymousGainsOf(result.diff) },
+    gains: { operator: gains, tenant: isWithin ? gains : anonymousGainsOf(diff, changedTenant(next, diff)) },
     ...(voids.length > 0 && { voidWarning: voidWarning(voids) }),
     ...(gain === undefined ? {} : { possibleGain: gain }),
   };

@@ -243,9 +243,9 @@ describe('the active policy', () => {
       after: hashOf(TWO),
       rules: 1,
       differences: [
+        `${API} gains verify with payments/jwt, by signs`,
         'rule signs changed',
         '  operations: adds "verify"',
-        `${API} gains verify with payments/jwt, by signs`,
       ],
     });
   });

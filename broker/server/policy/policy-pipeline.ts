@@ -15,7 +15,7 @@ import {
 import { Failure } from '../../common/errors/failure.ts';
 import type { Weakening } from '../../state/tables/activation-rows.ts';
 import { policyHash } from './history.ts';
-import { AT_ONCE, exceedsTenantView, findProposal } from './proposal.ts';
+import { AT_ONCE, exceedsTenantView, findProposal, requestLines } from './proposal.ts';
 import { compileInSlices, type PolicyReadResult } from './reader.ts';
 import { allowanceFor, describeWeakened, weakeningLines, weakeningNote } from './weakening.ts';
 
@@ -150,7 +150,8 @@ async function examine(
   };
   const allowance = governed ?? allowanceFor(weakened);
   if (allowance === undefined || isOverride) return examined;
-  if (!reading.isCompared) throw new Failure('REQUEST_INVALID', CANNOT_COMPARE_MESSAGE);
+  const { forApprovers } = reading;
+  if (forApprovers === undefined) throw new Failure('REQUEST_INVALID', CANNOT_COMPARE_MESSAGE);
   if (!governed) target.requireSettled?.();
   const requested = skipStages ? 'at-once' : ifStaged;
   const rollout = reading.possibleGain === undefined ? 'any' : requested;
@@ -159,7 +160,7 @@ async function examine(
     by,
     before: active.hash,
     after: policy.hash,
-    differences: [...heading, ...weakeningLines(weakened), ...reading.differences],
+    differences: [...heading, ...requestLines(forApprovers, weakeningLines(weakened), why)],
     allowance,
     isForApproversOnly: exceedsTenantView(enforced, by, reading),
   };

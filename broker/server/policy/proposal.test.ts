@@ -33,6 +33,17 @@ test('shows approvers the reason for a policy proposal', async () => {
   expect(fixture.people.asked).toMatchObject([{ why: 'payments verifies its own signatures' }]);
 });
 
+test('a proposal that is repeated with another reason keeps its request, and the reason that was signed', async () => {
+  const held = await fixture.open();
+  const { approval } = await held.propose(Buffer.from(TWO), ALICE, 'CHG-1');
+  expect(await held.propose(Buffer.from(TWO), ALICE, 'CHG-2')).toMatchObject({ approval });
+  expect(fixture.people.asked).toMatchObject([
+    { content: { text: expect.stringContaining('\nreason: CHG-1\n') } },
+  ]);
+  fixture.people.approve(approval);
+  expect((await held.activate(hashOf(TWO), ALICE)).hash).toBe(hashOf(TWO));
+});
+
 test.each(['a stored request', 'this build'])(
   'of two open requests for one change, uses the approved one as worded by %s',
   async (wording) => {
@@ -143,7 +154,7 @@ describe('policy proposals', () => {
           kind: 'shown',
           type: 'policy',
           text: expect.stringContaining(
-            `in force: ${hashOf(ONE)}\nproposed: ${hashOf(TWO)}\nrule signs changed\n  operations: adds "verify"`,
+            `in force: ${hashOf(ONE)}\nproposed: ${hashOf(TWO)}\nwho gains what, most dangerous first:\n[wider access] spiffe://example.org/w gains verify with k, by signs\nthe edit:\nrule signs changed\n  operations: adds "verify"`,
           ),
         },
         allowance: {

@@ -2,6 +2,7 @@
 
 import { hash } from 'node:crypto';
 import type { PolicySet } from '../../../policy/decision.ts';
+import { escapeHidden } from '../../../policy/names/display-text.ts';
 import { GOVERNANCE_RULE } from '../../../policy/quorum.ts';
 import {
   type ChangeApprovals,
@@ -23,6 +24,10 @@ export const AT_ONCE = 'may come into force at all brokers at once, without stag
 const TOO_LONG = 'incomplete: this text is cut at 1 MiB, so compare the two policies with `policy diff`';
 const CUT = '\n(cut here: read the whole of the proposed policy)\n';
 
+/** `readPolicyRequest` in api/approver-pages/pages/policy-request.ts splits the text at these. */
+const GAINS_HEADING = 'who gains what, most dangerous first:';
+const EDIT_HEADING = 'the edit:';
+
 /** Whether a stored document must have the at-once line, must lack it, or may do either. */
 type ProposedRollout = 'at-once' | 'staged' | 'any';
 
@@ -32,6 +37,21 @@ export function exceedsTenantView(active: PolicySet, by: string, reading: Policy
   if (decision.effect === 'deny' || decision.tenant === undefined) return false;
   // Why a quorum is weakened may depend on the platform's rules.
   return !reading.isWithinOneTenant || Boolean(reading.weakened?.length);
+}
+
+/**
+ * Returns the text that follows a request's heading. Approvers sign all of it, the reason too.
+ * @param weakening says why these approvers are asked
+ */
+export function requestLines(
+  { summary, edit }: NonNullable<PolicyReadResult['forApprovers']>,
+  weakening: readonly string[],
+  why = '',
+): string[] {
+  const reason = why === '' ? [] : why.split(/\r?\n/).map((line) => `reason: ${line}`);
+  const escaped = (lines: readonly string[]): string[] => lines.map((line) => escapeHidden(line));
+  const lines = [...escaped(reason), GAINS_HEADING, summary, ...escaped(weakening), EDIT_HEADING, edit];
+  return lines.filter((line) => line !== '');
 }
 
 export function policyApprovalRequirement(change: {

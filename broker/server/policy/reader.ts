@@ -47,6 +47,8 @@ export interface PolicyReadResult extends WithFirstFindings {
   readonly isCompared: boolean;
   /** Human-readable lines. Empty if there is no previous policy. */
   readonly differences: readonly string[];
+  /** The same, as the two parts of a request's text. Set if `isCompared` and the change needs votes. */
+  readonly forApprovers?: { readonly summary: string; readonly edit: string };
   /** True if `differences` names nothing outside one tenant's file. */
   readonly isWithinOneTenant?: boolean;
   /** True if the policy undoes the change from one of `staleOrigins` to `before`. Only set with `skipsDiff`. */

@@ -107,7 +107,11 @@ it('lists the changes that turn the facts of each time into those of the next', 
 it('words a removal, and marks a grant to oneself', async () => {
   const text = await run(`audit report --since ${at.suspended}`);
   expect(text).toContain(`${human('frank')} is no longer an administrator`);
-  expect(text).toContain(`${human('operator')} joined the role auditors (a grant to oneself)`);
+  expect(text.replaceAll(/\s+/g, ' ')).toMatch(
+    new RegExp(
+      `${human('operator')} joined the role auditors, and so can call [^(]+\\(a grant to oneself\\)`,
+    ),
+  );
 });
 
 it('concludes nothing about the time before the log, and refuses the future', async () => {

@@ -320,7 +320,7 @@ it('`policy reload`, `policy activate` and `client add` print the gains of their
   expect(await activate(reloaded.policyHash)).toContain(gain);
   await activate(policyHash);
   const { out } = await succeed(`client add carol --role auditors --dry-run ${CA}`);
-  expect(out).toMatch(/gains: +somebody may gain by the change to role auditors/);
+  expect(out).toMatch(/gains: +\S+carol joined the role auditors, and so can call/);
 });
 
 it("`tenants compose` prints the gains beside the policy, also for a tenant's first file", async () => {

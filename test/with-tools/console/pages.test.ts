@@ -237,6 +237,7 @@ describe('a request on a phone', () => {
       Ticket: 'PAY-2291',
       Tool: 'settle 4.2',
       Artefact: 'batch-7.xml',
+      'Reason, not signed': 'agreed by phone',
       'SHA-256': createHash('sha256').update(text).digest('hex'),
       Operation: 'sign, ES256',
       Key: 'treasury/settlement, version 1',
@@ -253,7 +254,6 @@ describe('a request on a phone', () => {
     expect(await page.locator('.lines li').allTextContents()).toEqual(text.split('\n'));
     expect(await fieldsOf(page, '.unsigned')).toEqual({
       'Rule description': 'Settlement of the day’s payments.',
-      'Requester’s note, not verified': 'agreed by phone',
       bob: 'Approved',
       carol: 'No longer counts: carol is frozen',
     });
@@ -271,7 +271,7 @@ describe('a request on a phone', () => {
       ),
     );
     expect(await page.locator('.lines li').allTextContents()).toEqual([`to \\u{202e}21ED\\u{d}${padded}`]);
-    expect(await fieldsOf(page, 'main')).toMatchObject({ Reason: padded, 'Rule description': 'a\\u{a}b' });
+    expect(await fieldsOf(page, 'main')).toMatchObject({ Reason: padded, 'Rule description': 'a\nb' });
     const [name, value] = await Promise.all(
       ['dt', 'dd'].map((cell) => page.locator(`.claim ${cell}`).boundingBox()),
     );

@@ -1,7 +1,7 @@
 /** Renders the lists of open, approved and closed requests. */
 
 import type { ApprovalList, ApprovalSummary } from '../../../proto/page-calls.ts';
-import { identity, node, titleOf } from './request.ts';
+import { identity, node, prose, titleOf } from './request.ts';
 import { fill, linkTo, setVisible } from './screen.ts';
 import { statusOf, waitText } from './status.ts';
 
@@ -33,7 +33,7 @@ function itemOf(approval: ApprovalSummary, isKnown: boolean): HTMLElement {
     identity(approval.requester),
     approval.source ? node('span', 'small', 'Opened from ', identity(approval.source)) : '',
     approval.claimedReason &&
-      node('span', 'small', 'Requester’s claim: ', node('q', '', approval.claimedReason)),
+      node('span', 'small', 'Requester’s claim: ', node('q', '', prose(approval.claimedReason))),
     node('span', 'status', ...statusOf(approval, isKnown)),
     isKnown && approval.waitsUntil ? node('span', 'small', waitText(approval.waitsUntil)) : '',
     isKnown && approval.fillsNoSeat ? node('span', 'small', 'Your approval would fill no seat.') : '',

@@ -85,8 +85,8 @@ function layoutOf({ detail, request }: CheckedRequest): keyof typeof LAYOUTS {
 }
 
 function drawContent(checked: CheckedRequest): void {
-  const { request, bareDigest } = checked;
-  fill('approval-requester', ...requesterPart(request));
+  const { request, detail, attachment, bareDigest } = checked;
+  fill('approval-requester', ...requesterPart(request, detail.why, attachment.bytes));
   fill('approval-content', ...attachedPart(checked), ...contentPart(request, bareDigest));
   setVisible('content-card', request.content.kind !== 'any');
 }
@@ -128,7 +128,6 @@ function drawState({ detail, request }: CheckedRequest, isKnown: boolean): void 
       : '',
     fields([
       ['Rule description', detail.ruleDescription || 'The current policy does not describe this rule.'],
-      detail.why !== '' && ['Requester’s note, not verified', detail.why],
     ]),
   );
   fill('approval-votes', ...(isKnown ? votesPart(detail) : [node('p', 'small', 'Not known.')]));

@@ -2,6 +2,7 @@
 
 import type { TypedOperation } from '../../../../policy/operations.ts';
 import type { SignedRequest } from '../../../proto/page-calls.ts';
+import { type PolicyRequestText, type RequestedGain, readPolicyRequest } from './policy-request.ts';
 import { fromBase64, toHex } from './wire.ts';
 
 type Child = Node | string;
@@ -13,6 +14,11 @@ const SHOWN_TEXT_BYTES = 64 * 1024;
 const SHOWN_BINARY_BYTES = 256;
 /** Deeper values are shown as JSON, because each level narrows the column. */
 const MAX_DEPTH = 3;
+/** Further line breaks stay escaped, so that one value cannot push the rest off the screen. */
+const MAX_PROSE_LINES = 10;
+/** Further gains and notes are folded, except the dangerous gains. So is a longer edit. */
+const UNFOLDED_ITEMS = 12;
+const POLICY_CHANGE = 'policy.activate';
 const LEADING_MEMBERS = ['subject', 'sub', 'dns', 'principals', 'key'];
 
 /** The browser cannot load the table of operations, so the compiler checks that each typed operation has a title. */
@@ -44,10 +50,19 @@ export function identity(name: string): HTMLElement {
   return node('code', '', ...parts);
 }
 
+/** Keeps the line breaks of a description or a reason. The lines share one box, so none can pose as other text. */
+export function prose(text: string): HTMLElement {
+  const all = text.replace(/(\r?\n)+$/, '').split(/\r?\n/);
+  const last = all.splice(MAX_PROSE_LINES - 1);
+  if (last.length > 0) all.push(last.join('\n'));
+  const parts = all.flatMap((line, i) => (i === 0 ? [line] : [document.createTextNode('\n'), line]));
+  return node('span', all.length > 1 ? 'prose several' : 'prose', ...parts);
+}
+
 /** Each value has its own cell, so wrapped text cannot pose as another field. */
 export function fields(rows: readonly (Row | false)[], className = 'fields'): HTMLElement {
   const row = ([name, value]: Row): HTMLElement =>
-    node('div', '', node('dt', '', name), node('dd', '', value));
+    node('div', '', node('dt', '', name), node('dd', '', typeof value === 'string' ? prose(value) : value));
   return node('dl', className, ...rows.filter((one) => one !== false).map(row));
 }
 
@@ -69,24 +84,79 @@ export function localTime(time: string): string {
   return new Date(time).toLocaleString(undefined, { dateStyle: 'medium', timeStyle: 'long' });
 }
 
-export function requesterPart({ requester, onBehalfOf, context }: SignedRequest): Child[] {
+/**
+ * @param why the requester's reason, as the broker reports it beside the document
+ * @param attachment has been checked against the document's digest
+ */
+export function requesterPart(request: SignedRequest, why = '', attachment?: Uint8Array): Child[] {
+  const { requester, onBehalfOf, context, operation } = request;
+  const signedReason = policyChangeIn(request, attachment)?.reason ?? '';
   // See `approvedContext` in broker/approvals/request/approval-request.ts.
   const [artefact = '', encryption] = context?.['artefact']?.split('\nencryption context: ') ?? [];
-  const claims = Object.entries({ ...context, artefact })
+  const claims = Object.entries({ reason: signedReason, ...context, artefact })
     .filter(([, text]) => text !== '')
     .sort(([a], [b]) => Number(b === 'reason') - Number(a === 'reason'))
     .map(([name, text]): Row => [capitalised(name), text]);
+  if (why !== '' && signedReason === '') claims.push(['Reason, not signed', why]);
+  const who = fields([
+    ['Requester', identity(requester)],
+    onBehalfOf !== undefined && ['Acting for', identity(onBehalfOf.subject)],
+    ...(onBehalfOf?.priorActors ?? []).map((actor): Row => ['Via', identity(actor)]),
+    encryption !== undefined && ['Encryption context', encryption],
+  ]);
+  if (claims.length === 0) {
+    return [who, node('p', 'small', 'The request has no context, such as a reason or a ticket.')];
+  }
+  const claim = node(
+    'div',
+    'claim',
+    node('p', '', 'The requester’s own claim, not verified'),
+    fields(claims),
+  );
+  return operation === POLICY_CHANGE ? [claim, who] : [who, claim];
+}
+
+function policyChangeIn(
+  { operation, content }: Pick<SignedRequest, 'operation'> & Partial<Pick<SignedRequest, 'content'>>,
+  attachment?: Uint8Array,
+): PolicyRequestText | undefined {
+  if (operation !== POLICY_CHANGE) return undefined;
+  return readPolicyRequest(content?.kind === 'shown' ? content.text : new TextDecoder().decode(attachment));
+}
+
+/** Shows all but the reason, which `requesterPart` shows. */
+function policyChangePart({ alerts, gains, notes, edit }: PolicyRequestText): Child[] {
+  const unfolded = Math.max(UNFOLDED_ITEMS, gains.findLastIndex(({ isDangerous }) => isDangerous) + 1);
+  const noteItems = notes.map((note) => node('li', '', capitalised(note)));
+  const changed = folded('The two policies’ hashes, and the changed lines', lines(edit.join('\n')));
+  changed.toggleAttribute('open', gains.length === 0 && edit.length <= UNFOLDED_ITEMS);
   return [
-    fields([
-      ['Requester', identity(requester)],
-      onBehalfOf !== undefined && ['Acting for', identity(onBehalfOf.subject)],
-      ...(onBehalfOf?.priorActors ?? []).map((actor): Row => ['Via', identity(actor)]),
-      encryption !== undefined && ['Encryption context', encryption],
-    ]),
-    claims.length === 0
-      ? node('p', 'small', 'The request has no context, such as a reason or a ticket.')
-      : node('div', 'claim', node('p', '', 'The requester’s own claim, not verified'), fields(claims)),
+    ...alerts.map((alert) => node('p', 'alert', capitalised(alert))),
+    ...(gains.length > 0 ? [node('p', 'small', 'Who gains what, most dangerous first')] : []),
+    ...listOf('gains', gains.map(gainItem), unfolded),
+    ...listOf('notes', noteItems, UNFOLDED_ITEMS),
+    changed,
   ];
+}
+
+function gainItem({ rank, isDangerous, text }: RequestedGain): HTMLElement {
+  const mark = node('strong', '', isDangerous ? `Danger: ${rank}` : capitalised(rank));
+  return node('li', isDangerous ? 'dangerous' : '', mark, node('span', 'sentence', text));
+}
+
+/** @param noun is also the class of the list */
+function listOf(noun: string, items: readonly HTMLElement[], unfolded: number): HTMLElement[] {
+  if (items.length === 0) return [];
+  if (items.length <= unfolded + 1) return [node('ul', noun, ...items)];
+  const rest = node('ul', noun, ...items.slice(unfolded));
+  return [
+    node('ul', noun, ...items.slice(0, unfolded)),
+    folded(`${items.length - unfolded} more ${noun}`, rest),
+  ];
+}
+
+function folded(summary: string, content: Node): HTMLElement {
+  return node('details', '', node('summary', '', summary), content);
 }
 
 /** Returns the file count or the warning that must be on a phone's first screen, however many claims follow. */
@@ -105,9 +175,12 @@ export function scopePart({ content, uses }: SignedRequest): Child[] {
 }
 
 /** `bareDigest` is hex that the caller has checked against the signed hash, or empty. */
-export function contentPart({ content }: SignedRequest, bareDigest: string): Child[] {
+export function contentPart(request: SignedRequest, bareDigest: string): Child[] {
+  const { content } = request;
   if (content.kind === 'any' || content.kind === 'manifest') return [];
   const digest = fields([['SHA-256', hex(content.sha256)]]);
+  const change = policyChangeIn(request);
+  if (change !== undefined) return [...policyChangePart(change), digest];
   if (content.kind === 'shown') return [node('p', 'small', `Type: ${content.type}`), typed(content), digest];
   if (content.kind === 'message')
     return [node('p', 'small', `Text of ${content.bytes} bytes`), lines(content.text), digest];
@@ -118,6 +191,8 @@ export function contentPart({ content }: SignedRequest, bareDigest: string): Chi
 
 /** Renders fetched content, after the caller has checked it against the document's digest. */
 export function attachmentPart(bytes: Uint8Array, operation: string): Child[] {
+  const change = policyChangeIn({ operation }, bytes);
+  if (change !== undefined) return policyChangePart(change);
   const decoder = (): TextDecoder => new TextDecoder('utf-8', { fatal: true, ignoreBOM: true });
   const partial = (what: string, limit: number): Child =>
     bytes.length > limit

@@ -36,6 +36,7 @@ import { type AttachingRequest, fetchContent, requireContent, reviewedContent } 
 import { rejectionMark, rejectionNotes, rejectionsText } from './earlier-rejections.ts';
 import { brokersId, fullIdOf, isIdOf } from './full-id.ts';
 import { listOwnApprovals, ownApprovalTable, withdrawOwnApproval } from './own-approvals.ts';
+import { splitPolicyRequest } from './policy-request-text.ts';
 
 const OWN_HELP =
   'act as the requesting workload, on the workload listener (default for a profile with evidence)';
@@ -249,8 +250,9 @@ function approvalText(approval: Approval__Output, content: Uint8Array | undefine
 function requestText(approval: Approval__Output, content?: Uint8Array): string {
   const act = parseDocument(approval);
   const list = act.content.kind === 'manifest' ? listText(content) : '';
+  const { opening, rest } = splitPolicyRequest(act, approval.why, content);
   try {
-    return list + renderApprovalRequest(act, approval, content);
+    return list + opening + renderApprovalRequest(act, approval, content, rest);
   } catch (cause) {
     if (!(cause instanceof ActError)) throw cause;
     throw new CliError(EXIT.unverified, `the approval request ${cause.message}: do not approve it`, {

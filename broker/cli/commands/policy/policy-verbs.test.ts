@@ -84,7 +84,7 @@ describe('policy diff', () => {
     const run = await shell.run(['policy', 'diff', 'policy.yaml', 'wider.yaml']);
     expect(run).toMatchObject({
       code: 0,
-      out: `rule signs changed\n  operations: adds "verify"\n${API} gains verify with payments/jwt, by signs\n`,
+      out: `${API} gains verify with payments/jwt, by signs\nrule signs changed\n  operations: adds "verify"\n`,
     });
     const { out } = await shell.run(['policy', 'diff', 'policy.yaml', 'wider.yaml', '--json']);
     expect(JSON.parse(out)).toMatchObject({

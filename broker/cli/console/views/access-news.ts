@@ -1,11 +1,11 @@
 /** Tells the Overview about the period's most dangerous changes of access. */
 
+import type { Rank } from '../../../../policy/diff/gain-ranks.ts';
 import { logsOf } from '../../../audit/query/multi-log.ts';
 import { notice } from '../../document/builders.ts';
 import type { Block, Inline } from '../../document/document.ts';
 import { formatCount } from '../../document/format.ts';
 import { accessChanges } from '../../reports/access-history/access-changes.ts';
-import type { Danger } from '../../reports/access-history/change-danger.ts';
 import { storedPolicy } from '../../reports/stored-policy.ts';
 import type { ViewRequest } from './view.ts';
 
@@ -17,8 +17,8 @@ export async function accessNews({ client, log, period }: ViewRequest): Promise<
     storedPolicy([{ client }], hash),
   );
   const risks = changes.flatMap((change) => change.risks);
-  const news = (title: string, wanted: Danger): Block[] => {
-    const texts = [...new Set(risks.filter(({ danger }) => danger === wanted).map(({ text }) => text))];
+  const news = (title: string, ...wanted: readonly Rank[]): Block[] => {
+    const texts = [...new Set(risks.filter(({ rank }) => wanted.includes(rank)).map(({ text }) => text))];
     if (texts.length === 0) return [];
     const rest = texts.length - MAX_SENTENCES;
     const more = rest > 0 ? `; and ${formatCount(rest)} more` : '';
@@ -26,8 +26,18 @@ export async function accessNews({ client, log, period }: ViewRequest): Promise<
   };
   const unread = notice('warning', ['Some changes of the policy could not be read in full. ', CHANGES]);
   return [
-    ...news('A quorum or deny rule was weakened in this period', 'lost-control'),
-    ...news('New administrator in this period', 'new-administrator'),
+    ...news(
+      'A safeguard was weakened in this period',
+      'weaker governance',
+      'easier destruction',
+      'weaker control',
+    ),
+    ...news('New administrator in this period', 'new administrator'),
+    ...news(
+      'New power over the policy or to destroy keys in this period',
+      'power over the policy',
+      'power to destroy keys',
+    ),
     ...(gaps.length > 0 ? [unread] : []),
   ];
 }

@@ -1,5 +1,6 @@
 /** Lists a period's changes of access, which are the differences between consecutive access models, and ranks them. */
 
+import { byRank, markedGain, type Rank } from '../../../../policy/diff/gain-ranks.ts';
 import { type Gap, unreadGap } from '../../../audit/history/verdict.ts';
 import type { ClosedPeriod } from '../../document/activity.ts';
 import { code, joined, paragraph, plainText } from '../../document/builders.ts';
@@ -8,7 +9,7 @@ import { actor, byline, list, table, when } from '../blocks.ts';
 import { byTime, type Change, changesOf, describeChange, type Logs } from '../log-records.ts';
 import type { ReadPolicy } from '../stored-policy.ts';
 import { type Approved, approvalIdOf, Votes } from './approvals.ts';
-import { byDanger, type Danger } from './change-danger.ts';
+import { type Danger, worstOf } from './change-danger.ts';
 import { type Description, describeChangeOfAccess, type FoundChange, SELF_GRANT } from './description.ts';
 import { freezeDifferences } from './differences.ts';
 import { joinedLines } from './logged-risks.ts';
@@ -21,6 +22,8 @@ export type AccessChange = Change &
   Description &
   Approved & {
     /** That of its first risk. */
+    readonly rank: Rank;
+    /** The most dangerous class among its risks. */
     readonly danger: Danger;
     /** In words. It starts with "announced by" if the author is only a claim. */
     readonly author: string;
@@ -28,12 +31,16 @@ export type AccessChange = Change &
     readonly isSelfGrant: boolean;
   };
 
-const LABELS: Readonly<Record<Danger, { readonly text: string; readonly tone?: Tone }>> = {
-  'lost-control': { text: 'Less approval or a weaker deny rule', tone: 'bad' },
-  'new-administrator': { text: 'New administrator', tone: 'bad' },
-  'new-power': { text: 'New operator, approver or power', tone: 'warning' },
-  'new-auditor': { text: 'New auditor' },
-  'wider-access': { text: 'Wider access', tone: 'warning' },
+const LABELS: Readonly<Record<Rank, { readonly text: string; readonly tone?: Tone }>> = {
+  'weaker governance': { text: 'Less approval for policy changes', tone: 'bad' },
+  'new administrator': { text: 'New administrator', tone: 'bad' },
+  'power over the policy': { text: 'New power over the policy', tone: 'bad' },
+  'easier destruction': { text: 'Easier destruction of keys', tone: 'bad' },
+  'power to destroy keys': { text: 'New power to destroy keys', tone: 'bad' },
+  'weaker control': { text: 'Less approval or a weaker deny rule', tone: 'bad' },
+  'new power': { text: 'New operator, approver or power', tone: 'warning' },
+  'new auditor': { text: 'New auditor' },
+  'wider access': { text: 'Wider access', tone: 'warning' },
   other: { text: 'Other change' },
 };
 
@@ -114,7 +121,7 @@ export async function describeAccess(
       ...change,
       ...description,
       ...approved,
-      danger: description.risks[0]?.danger ?? 'other',
+      ...worstOf(description.risks),
       author: plainText(actor(change)),
       // An approval is valid only for whoever requested it.
       proposedBy: approvalIdOf(change) === undefined ? change.proposedBy : change.by,
@@ -126,7 +133,7 @@ export async function describeAccess(
 
 /** Takes the changes oldest first. Returns the most dangerous first, and of equally dangerous ones the newest. */
 export function ranked(changes: readonly AccessChange[]): AccessChange[] {
-  return changes.toReversed().sort(byDanger);
+  return changes.toReversed().sort(byRank);
 }
 
 export function cutGaps(changes: readonly AccessChange[]): Gap[] {
@@ -186,13 +193,14 @@ export function approvedText({ approvedBy, hasUnknownApprovers }: Approved): Inl
 
 function heading(change: AccessChange): Inline {
   const what = [when(change), ' ', describeChange(change), ', ', authorsLine(change)];
-  return [LABELS[change.danger], ': ', what, change.reason && `. Reason: ${change.reason}`];
+  return [LABELS[change.rank], ': ', what, change.reason && `. Reason: ${change.reason}`];
 }
 
 function lineBlocks({ lines, sentences }: AccessChange, isFolded: boolean): Block[] {
   const said = new Set(sentences);
-  const rest = joinedLines(lines).filter((line) => !said.has(line));
+  const edit = lines.filter((line) => markedGain(line) === undefined);
+  const rest = joinedLines(edit).filter((line) => !said.has(line));
   if (rest.length === 0) return [];
-  if (isFolded) return [{ type: 'details', summary: 'The changed lines', text: lines.join('\n') }];
+  if (isFolded) return [{ type: 'details', summary: 'The changed lines', text: edit.join('\n') }];
   return [paragraph('The changed lines:'), ...list(rest)];
 }

@@ -2,7 +2,7 @@
 
 import { expect, it, vi } from 'vitest';
 import { stringify } from 'yaml';
-import { policyFacts } from '../../../../policy/review/access-facts.ts';
+import { policyFacts } from '../../../../policy/diff/access-facts.ts';
 import { composePolicy } from '../../../../policy/tenants/compose.ts';
 import { applied, factTexts } from '../../../../test/fakes/audit/access-facts.ts';
 import { AccessLogs, id } from '../../../../test/fakes/audit/access-logs.ts';
@@ -46,13 +46,26 @@ async function changeOf(before: object, after: object, more = {}) {
 }
 
 it.each([
-  [{}, role(['y']), [`${id('y')} joined the role readers`, `${id('x')} left the role readers`]],
+  [
+    {},
+    role(['y']),
+    [
+      `${id('y')} joined the role readers, and so can call Audit.Query for every key`,
+      `${id('x')} left the role readers`,
+    ],
+  ],
   [
     {},
     role(['x'], ['Admin.Freeze']),
-    ['the role readers changed: it now allows Admin.Freeze; it no longer allows Audit.Query'],
+    [
+      `the role readers changed: it now allows Admin.Freeze; it no longer allows Audit.Query; so ${id('x')} can call Admin.Freeze for every key`,
+    ],
   ],
-  [{}, { approvers: [{ ...ann, keys: [key(5)] }, bob] }, ['the approver a1 gained a key, and lost a key']],
+  [
+    {},
+    { approvers: [{ ...ann, keys: [key(5)] }, bob] },
+    ['the approver a1 gained a key, and lost a key; no quorum names a group of a1'],
+  ],
   [
     {},
     { approvers: [bob], groups: { all: ['b1'], few: ['b1'] } },
@@ -62,10 +75,16 @@ it.each([
     { governance: quorum(2) },
     { governance: quorum(1) },
     [
-      'a change of the policy now needs 1 approval of all, within 1h, instead of 2 approvals of all, within 1h',
+      'a change of the policy now needs 1 approval of all, within 1h, instead of 2 approvals of all, within 1h; a1 and b1 can approve policy changes',
     ],
   ],
-  [{ governance: quorum(2) }, {}, ['a change of the policy no longer needs approval']],
+  [
+    { governance: quorum(2) },
+    {},
+    [
+      'a change of the policy no longer needs approval, so the administrators and whoever can write the policy file can change it without those votes',
+    ],
+  ],
   [{ governance: quorum(2) }, { governance: quorum(2, { of: ['all'] }) }, []],
   [role(['x', 'y']), role(['y', 'x']), []],
   [
@@ -175,7 +194,9 @@ it("ranks a change by its logged lines without the policies' texts", async () =>
     {
       differences: null,
       danger: 'lost-control',
-      sentences: expect.arrayContaining([`${id('y')} joined the role readers`]),
+      sentences: expect.arrayContaining([
+        `${id('y')} joined the role readers, and so can call Audit.Query for every key`,
+      ]),
     },
   ]);
 });

@@ -1,29 +1,28 @@
 /** Describes one change of access: its differences, their dangers, and the same in sentences. */
 
-import { isCaveat } from '../../../../policy/diff/logged-lines.ts';
-import type { FactDifference } from '../../../../policy/review/access-facts.ts';
-import { sentenceOf } from '../../../../policy/review/fact-sentences.ts';
+import { byRank, markedGain } from '../../../../policy/diff/gain-ranks.ts';
+import { isCaveat, loggedGains } from '../../../../policy/diff/logged-lines.ts';
+import { type RankedDifference, rankChange } from '../../../../policy/diff/ranked-change.ts';
 import { authorshipOf, overriddenRules } from '../../../audit/entry/policy-author.ts';
 import { type Change, describeChange, listOf } from '../log-records.ts';
 import {
-  byDanger,
+  caveatRisks,
+  DANGER_OF_RANK,
   type Danger,
-  dangerOf,
-  Gains,
   type Risk,
+  risk,
   riskOf,
   trustRisks,
-  workloadRisks,
 } from './change-danger.ts';
 import { MANIFEST } from './deployments.ts';
 import { type Comparison, compareModels } from './differences.ts';
 import { loggedAdministrators, loggedPolicyRisks } from './logged-risks.ts';
 import type { PastPolicies } from './past-policies.ts';
 import { CAUGHT_UP, FIRST_POLICY, isCatchUp, policyLines } from './policy-changes.ts';
-import { beneficiariesOf, Names } from './self-grants.ts';
+import { beneficiariesOf, GainingWorkloads, Names } from './self-grants.ts';
 import { type AccessStep, isFreezeEntry } from './steps.ts';
 
-interface Difference extends FactDifference {
+interface Difference extends RankedDifference {
   /** A sentence, which ends with the marks below. */
   readonly text: string;
   readonly danger: Danger;
@@ -31,6 +30,12 @@ interface Difference extends FactDifference {
   readonly isSelfGrant: boolean;
   /** True if whoever gains by it is among the change's approvers. */
   readonly isSelfApproved: boolean;
+}
+
+/** What `rankChange` says of a change, with the marks of who gains by their own act. */
+interface Marked {
+  readonly differences: readonly Difference[];
+  readonly risks: readonly Risk[];
 }
 
 export interface Description {
@@ -69,15 +74,15 @@ export async function describeChangeOfAccess(
   const isFiles = step.cause.kind === MANIFEST.kind;
   const lines = isFiles ? listOf(change.detail['lines']).map(String) : await policyLines(step, policies);
   const comparison = await compareModels(step, policies);
-  const differences = comparison && (await marked(comparison, { change, step, lines, approvedBy }, policies));
-  const { risks, sentences } = (isFiles ? describeFiles : describePolicy)(step, lines, differences);
+  const ranked = comparison && (await marked(comparison, { change, step, lines, approvedBy }, policies));
+  const { risks, sentences } = (isFiles ? describeFiles : describePolicy)(step, lines, ranked);
   const overrides = overrideRisks(change);
   const all = [...new Set([...textsOf(overrides), ...sentences])];
   return {
     sentences: all.length > 0 ? all : [noDifference(change)],
-    differences: differences ?? null,
+    differences: ranked?.differences ?? null,
     lines,
-    risks: isBeginning(step) ? [] : [...overrides, ...risks].sort(byDanger),
+    risks: isBeginning(step) ? [] : [...overrides, ...risks].sort(byRank),
     isComplete: !lines.some(isCaveat),
   };
 }
@@ -85,7 +90,7 @@ export async function describeChangeOfAccess(
 function overrideRisks({ detail }: Change): Risk[] {
   const rules = overriddenRules(detail);
   if (rules.length === 0) return [];
-  return [{ danger: 'lost-control', text: `an override skipped the votes for ${rules.join(', ')}` }];
+  return [risk('weaker control', `an override skipped the votes for ${rules.join(', ')}`)];
 }
 
 /** The first policy and the first administrators of a deployment replace nothing, so they raise no concern. */
@@ -96,27 +101,37 @@ function isBeginning({ before, after }: AccessStep): boolean {
 }
 
 async function marked(
-  { differences, facts }: Comparison,
+  comparison: Comparison,
   made: { change: Change; step: AccessStep; lines: readonly string[]; approvedBy: readonly string[] },
   policies: PastPolicies,
-): Promise<Difference[]> {
+): Promise<Marked> {
   const { change, step, lines, approvedBy } = made;
-  const gains = new Gains(lines);
-  const beneficiaries = differences.map((difference) => beneficiariesOf(difference, gains, facts));
+  const { written } = comparison;
+  const found = loggedGains(lines);
+  const { differences, gains } = rankChange(written, found, comparison.differences);
+  const workloads = new GainingWorkloads(found);
+  const beneficiaries = differences.map((difference) =>
+    beneficiariesOf(difference, workloads, written.after),
+  );
   const authorIds = authorsOf(change);
   const needsLinks =
     authorIds.length + approvedBy.length > 0 && beneficiaries.some((names) => names.length > 0);
   const directories = needsLinks ? await directoriesOf(step, policies) : [];
   const authors = new Names(authorIds, directories);
   const approvers = new Names(approvedBy, directories);
-  return differences.map((difference, i) => {
+  const withMarks = differences.map((difference, i): Difference => {
     const isSelfGrant = beneficiaries[i]?.some((name) => authors.has(name)) === true;
     const isSelfApproved = beneficiaries[i]?.some((name) => approvers.has(name)) === true;
     const marks = [...(isSelfGrant ? [SELF_GRANT] : []), ...(isSelfApproved ? [SELF_APPROVED] : [])];
-    const text = sentenceOf(difference) + (marks.length > 0 ? ` (${marks.join('; ')})` : '');
-    const danger = isBeginning(step) ? 'other' : dangerOf(difference, gains);
-    return { ...difference, text, danger, isSelfGrant, isSelfApproved };
+    const text = difference.text + (marks.length > 0 ? ` (${marks.join('; ')})` : '');
+    const rank = isBeginning(step) ? 'other' : difference.rank;
+    return { ...difference, text, rank, danger: DANGER_OF_RANK[rank], isSelfGrant, isSelfApproved };
   });
+  const markedForms = new Map<object, Difference | undefined>(
+    differences.map((one, i) => [one, withMarks[i]]),
+  );
+  const risks = isBeginning(step) ? [] : gains.map((gain) => riskOf(markedForms.get(gain) ?? gain));
+  return { differences: withMarks, risks };
 }
 
 /** Whoever reloads a file did not necessarily edit it, and a member that catches up knows only the last author. */
@@ -135,22 +150,21 @@ async function directoriesOf({ before, after }: AccessStep, policies: PastPolici
   return directories.filter((people) => people !== undefined);
 }
 
-function describePolicy(
-  step: AccessStep,
-  lines: readonly string[],
-  differences: readonly Difference[] | undefined,
-) {
+function describePolicy(step: AccessStep, lines: readonly string[], ranked: Marked | undefined) {
   const caveats = lines.filter((line) => isCaveat(line) || line === FIRST_POLICY);
   const notes = lines.filter((line) => line === CAUGHT_UP);
-  if (differences === undefined) {
+  if (ranked === undefined) {
     const risks = isBeginning(step) ? [] : loggedPolicyRisks(lines);
-    const titles = lines.filter((line) => !line.startsWith(' '));
+    const titles = lines
+      .filter((line) => !line.startsWith(' '))
+      .map((line) => markedGain(line)?.text ?? line);
     return {
       risks,
       sentences: [...caveats, ...textsOf(risks), ...titles, ...(caveats.length > 0 ? [] : [FROM_LINES])],
     };
   }
-  const risks = isBeginning(step) ? [] : [...risksOf(differences), ...workloadRisks(lines)].sort(byDanger);
+  const { differences } = ranked;
+  const risks = [...ranked.risks, ...caveatRisks(lines)];
   // A summary shows only the first sentence. That a workload keeps its access is a side effect of a difference.
   const kept = lines.filter((line) => KEEPS_LINE.test(line));
   const ofWorkloads = lines.filter((line) => WORKLOAD_LINE.test(line) && !KEEPS_LINE.test(line));
@@ -160,23 +174,14 @@ function describePolicy(
   };
 }
 
-function describeFiles(
-  step: AccessStep,
-  lines: readonly string[],
-  differences: readonly Difference[] | undefined,
-) {
-  const known = new Set(differences?.map(({ who }) => who));
+function describeFiles(step: AccessStep, lines: readonly string[], ranked: Marked | undefined) {
+  const known = new Set(ranked?.differences.map(({ who }) => who));
   const added = loggedAdministrators(lines, '+').filter((who) => !known.has(who));
   const removed = loggedAdministrators(lines, '-').filter((who) => !known.has(who));
   const settings = lines.filter((line) => !line.startsWith('administrators: ')).map(settingSentence);
-  if (differences === undefined) {
+  if (ranked === undefined) {
     const risks = added.map((who): Risk => {
-      return {
-        danger: 'new-administrator',
-        text: `${who} became an administrator`,
-        who,
-        role: 'administrators',
-      };
+      return { ...risk('new administrator', `${who} became an administrator`), who, role: 'administrators' };
     });
     const removals = removed.map((who) => `${who} was removed from the administrators of ${step.member}`);
     return {
@@ -185,24 +190,20 @@ function describeFiles(
     };
   }
   const sentences = [
-    ...textsOf(differences),
+    ...textsOf(ranked.differences),
     ...added.map((who) => `${who}, an administrator of another member, now also administers ${step.member}`),
     ...removed.map(
       (who) => `${who} no longer administers ${step.member}, but is still an administrator of another member`,
     ),
     ...settings,
   ];
-  return { risks: [...risksOf(differences), ...trustRisks(lines)], sentences };
+  return { risks: [...ranked.risks, ...trustRisks(lines)], sentences };
 }
 
 /** Leaves out the values, which are JSON. */
 function settingSentence(line: string): string {
   const [, key] = /^(\S+): /.exec(line) ?? [];
   return key === undefined || isCaveat(line) ? line : `the setting ${key} changed`;
-}
-
-function risksOf(differences: readonly Difference[]): Risk[] {
-  return differences.filter(({ danger }) => danger !== 'other').map(riskOf);
 }
 
 function textsOf(items: readonly { readonly text: string }[]): string[] {

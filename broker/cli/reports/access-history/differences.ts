@@ -1,21 +1,23 @@
 /** Compares the access models before and after a step. */
 
 import {
-  type AccessFact,
   administratorFacts,
   type FactDifference,
   factDifferences,
   freezeFacts,
-  policyFacts,
-} from '../../../../policy/review/access-facts.ts';
+} from '../../../../policy/diff/access-facts.ts';
+import type { WrittenChange } from '../../../../policy/diff/fact-gains.ts';
+import { policyDifferences } from '../../../../policy/diff/ranked-change.ts';
 import type { PastPolicies } from './past-policies.ts';
 import type { AccessState, AccessStep } from './steps.ts';
 
 export interface Comparison {
   readonly differences: readonly FactDifference[];
-  /** The new policy's roles, tenants and approvers, if it changed. Omits the rules that stay the same. */
-  readonly facts: readonly AccessFact[];
+  /** From `differingParts`. Both are empty if the policy did not change. */
+  readonly written: WrittenChange;
 }
+
+const SAME_POLICY: WrittenChange = { before: { version: 1 }, after: { version: 1 } };
 
 /** Returns undefined if a part that may have changed is not known in one of the models. */
 export async function compareModels(
@@ -57,10 +59,8 @@ async function comparePolicies(
   { before, after }: AccessStep,
   policies: PastPolicies,
 ): Promise<Comparison | undefined> {
-  if (before.policy === after.policy) return { differences: [], facts: [] };
+  if (before.policy === after.policy) return { differences: [], written: SAME_POLICY };
   if (before.policy === undefined || after.policy === undefined) return undefined;
-  const parts = await policies.differingParts(before.policy, after.policy);
-  if (parts === undefined) return undefined;
-  const facts = policyFacts(parts[1]);
-  return { differences: factDifferences(policyFacts(parts[0]), facts), facts };
+  const written = await policies.differingParts(before.policy, after.policy);
+  return written && { differences: policyDifferences(written), written };
 }

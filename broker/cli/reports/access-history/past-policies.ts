@@ -1,8 +1,10 @@
 /** Loads stored policies, and only as much of each as a question needs: a policy with 3,000 rules takes up to a second. */
 
 import { hash as digest } from 'node:crypto';
+import type { WrittenChange } from '../../../../policy/diff/fact-gains.ts';
 import { loadPolicy, MAX_POLICY_BYTES } from '../../../../policy/load/load.ts';
 import { type PolicyText, readPolicyText } from '../../../../policy/load/policy-text.ts';
+import { canonical } from '../../../../policy/names/canonical.ts';
 import { People } from '../../../../policy/review/people.ts';
 import type { WrittenPolicy } from '../../../../policy/schema/schema.ts';
 import { ListItems } from '../../../../policy/source/list-items.ts';
@@ -14,6 +16,7 @@ const NO_POLICY = Buffer.from('version: 1\n');
 const LONG_LISTS = ['rules', 'keys'];
 /** Only a rule that issues certificates can link a login to a SPIFFE ID. A backslash may hide the operation's name. */
 const MAY_LINK_NAMES = /sign-certificate|\\/;
+const MAY_HAVE_QUORUM = /quorum|\\/;
 
 /** The empty hash stands for a policy that grants nothing. A method returns undefined if a text is not available. */
 export class PastPolicies {
@@ -51,14 +54,22 @@ export class PastPolicies {
     );
   }
 
-  /** Returns two policies as written, without the rules and key entries that are the same in both. */
-  async differingParts(before: string, after: string): Promise<[WrittenPolicy, WrittenPolicy] | undefined> {
+  /** Returns two policies as written, without the rules and key entries that `rankChange` does not need. */
+  async differingParts(before: string, after: string): Promise<WrittenChange | undefined> {
     const old = await this.bytes(before);
     const next = old && (await this.bytes(after));
     if (old === undefined || next === undefined) return undefined;
     const oldItems = new ListItems(old, LONG_LISTS);
     const nextItems = new ListItems(next, LONG_LISTS);
-    return writtenPair(oldItems.without(nextItems), nextItems.without(oldItems)) ?? writtenPair(old, next);
+    const parts = writtenPair(oldItems.without(nextItems), nextItems.without(oldItems));
+    if (parts === undefined) return writtenPair(old, next);
+    if (!changesVoters(parts)) return parts;
+    const changed = new Set(parts.after.rules?.map(({ id }) => id));
+    const guarded = writtenPolicyOf(nextItems.without(oldItems, (item) => MAY_HAVE_QUORUM.test(item)));
+    if (guarded === undefined) return writtenPair(old, next);
+    const { rules = [] } = guarded;
+    const oldRules = [...(parts.before.rules ?? []), ...rules.filter(({ id }) => !changed.has(id))];
+    return { before: { ...parts.before, rules: oldRules }, after: { ...parts.after, rules } };
   }
 }
 
@@ -86,8 +97,12 @@ export function writtenPolicyOf(bytes: Uint8Array): WrittenPolicy | undefined {
   return composed.ok ? (composed.written as WrittenPolicy) : undefined;
 }
 
-function writtenPair(before: Uint8Array, after: Uint8Array): [WrittenPolicy, WrittenPolicy] | undefined {
+function writtenPair(before: Uint8Array, after: Uint8Array): WrittenChange | undefined {
   const old = writtenPolicyOf(before);
   const next = writtenPolicyOf(after);
-  return old && next && [old, next];
+  return old && next && { before: old, after: next };
+}
+
+function changesVoters({ before, after }: WrittenChange): boolean {
+  return canonical([before.approvers, before.groups]) !== canonical([after.approvers, after.groups]);
 }

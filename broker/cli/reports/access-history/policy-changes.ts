@@ -2,7 +2,7 @@
 
 import { diffPolicyTexts } from '../../../../policy/diff/diff.ts';
 import { diffLines } from '../../../../policy/diff/format-diff.ts';
-import { isCaveat } from '../../../../policy/diff/logged-lines.ts';
+import { isCaveat, isUnnamedSearchGain } from '../../../../policy/diff/logged-lines.ts';
 import { type Change, listOf } from '../log-records.ts';
 import type { PastPolicies } from './past-policies.ts';
 import type { AccessStep } from './steps.ts';
@@ -24,8 +24,9 @@ export async function policyLines(step: AccessStep, policies: PastPolicies): Pro
   const logged = listOf(detail['differences']).map(String);
   const omitted = Number(detail['furtherDifferences'] ?? 0);
   const isWhole = logged.length > 0 && omitted === 0 && !logged.some(isCaveat);
-  const compared = isWhole ? logged : await compare(before, after, policies);
-  const lines = compared ?? [missingLine(logged, omitted), ...logged];
+  const suffices = isWhole && !logged.some(isUnnamedSearchGain);
+  const compared = suffices ? logged : await compare(before, after, policies);
+  const lines = compared ?? (isWhole ? logged : [missingLine(logged, omitted), ...logged]);
   if (before === '') return [FIRST_POLICY, ...lines];
   return isCatchUp(step.cause) ? [...lines, CAUGHT_UP] : lines;
 }

@@ -1,10 +1,11 @@
 /** Decides whether a difference gives something to a given person, under any of the names that the policy links. */
 
-import type { AccessFact, FactDifference } from '../../../../policy/review/access-facts.ts';
-import { namesIn, newKeyCount } from '../../../../policy/review/fact-sentences.ts';
+import type { FactDifference } from '../../../../policy/diff/access-facts.ts';
+import { namesIn, newKeyCount } from '../../../../policy/diff/fact-sentences.ts';
+import type { FoundGain, RankedDifference } from '../../../../policy/diff/ranked-change.ts';
 import { exactPattern, type People, type Person } from '../../../../policy/review/people.ts';
 import { type Pattern, parseSpiffeIdPattern, patternsOverlap } from '../../../../policy/rule/pattern.ts';
-import type { Gains } from './change-danger.ts';
+import type { WrittenPolicy } from '../../../../policy/schema/schema.ts';
 
 /** All the names of some people. */
 export class Names {
@@ -37,11 +38,28 @@ function isSuccessor(later: Person | undefined, earlier: Person | undefined): bo
   return known.isDisjointFrom(new Set([...later.ownIds, ...later.publicKeys]));
 }
 
+/** The workloads and patterns that gain by a change. */
+export class GainingWorkloads {
+  readonly all: readonly string[];
+  readonly #byRule = new Map<string, string[]>();
+
+  constructor(found: readonly FoundGain[]) {
+    this.all = [...new Set(found.flatMap(({ workloads = [] }) => workloads))];
+    for (const { workloads = [], rules = [] } of found) {
+      for (const rule of rules) this.#byRule.getOrInsert(rule, []).push(...workloads);
+    }
+  }
+
+  under(rule: string): readonly string[] {
+    return this.#byRule.get(rule) ?? [];
+  }
+}
+
 /** Returns the approvers' ids, SPIFFE IDs and patterns that gain by a difference. */
 export function beneficiariesOf(
-  difference: FactDifference,
-  gains: Gains,
-  facts: readonly AccessFact[],
+  difference: RankedDifference,
+  gains: GainingWorkloads,
+  after: WrittenPolicy,
 ): readonly string[] {
   const { change, kind, name, who } = difference;
   switch (kind) {
@@ -54,7 +72,7 @@ export function beneficiariesOf(
       return change !== 'removed' && newKeyCount(difference) > 0 ? [name] : [];
     case 'role':
     case 'tenant':
-      return change === 'changed' && gains.widens(kind, name) ? holdersOf(difference, facts) : [];
+      return difference.rank === 'other' ? [] : holdersOf(difference, after);
     case 'rule':
       return ruleBeneficiaries(difference, gains);
     case 'freeze':
@@ -66,17 +84,20 @@ export function beneficiariesOf(
   }
 }
 
-function holdersOf({ kind, name }: FactDifference, facts: readonly AccessFact[]): string[] {
-  const holding = kind === 'role' ? 'role-member' : 'tenant-owner';
-  return facts.filter((fact) => fact.kind === holding && fact.name === name).map(({ who }) => who);
+function holdersOf({ kind, name }: FactDifference, { roles, tenants }: WrittenPolicy): string[] {
+  if (kind === 'role') return roles?.find(({ id }) => id === name)?.members ?? [];
+  return tenants?.find(({ id }) => id === name)?.owners ?? [];
 }
 
 /** A gain names the rule that allows it, and not the deny rule that no longer prevents it. */
-function ruleBeneficiaries({ change, name, before, terms }: FactDifference, gains: Gains): string[] {
+function ruleBeneficiaries(
+  { change, name, before, terms }: FactDifference,
+  gains: GainingWorkloads,
+): readonly string[] {
   const old = before ?? terms;
-  if (old?.['effect'] !== 'deny' || change === 'added') return gains.workloadsUnder(name);
+  if (old?.['effect'] !== 'deny' || change === 'added') return gains.under(name);
   const denied = namesIn(old, 'workloads').map(parseSpiffeIdPattern);
-  return gains.workloadsUnder(undefined).filter((gainer) => denied.some((one) => overlaps(one, gainer)));
+  return gains.all.filter((gainer) => denied.some((one) => overlaps(one, gainer)));
 }
 
 function unfrozen({ name: kind, who: subject }: FactDifference): string[] {

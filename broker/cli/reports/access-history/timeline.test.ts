@@ -4,7 +4,7 @@ import { AccessLogs, id } from '../../../../test/fakes/audit/access-logs.ts';
 const withAuditors = (...members: string[]) => ({
   roles: [{ id: 'auditors', members: ['erin', ...members].map(id), allow: { methods: ['Audit.*'] } }],
 });
-const joins = (name: string) => `${id(name)} joined the role auditors`;
+const joins = (name: string) => `${id(name)} joined the role auditors, and so can call Audit.* for every key`;
 const leaves = (name: string) => `${id(name)} left the role auditors`;
 const promoted = (name: string) => `${id(name)} became an administrator`;
 const demoted = (name: string) => `${id(name)} is no longer an administrator`;

@@ -1,13 +1,13 @@
 /** Implements `lastmile audit access-review --at`, which runs a review on the access of a past time. */
 
 import { hash as digest } from 'node:crypto';
-import { loadPolicy, MAX_POLICY_BYTES } from '../../../../../policy/load/load.ts';
 import {
   type AccessFact,
   administratorFacts,
   freezeFacts,
   policyFacts,
-} from '../../../../../policy/review/access-facts.ts';
+} from '../../../../../policy/diff/access-facts.ts';
+import { loadPolicy, MAX_POLICY_BYTES } from '../../../../../policy/load/load.ts';
 import type { Freeze } from '../../../../../policy/review/frozen.ts';
 import type { Gap } from '../../../../audit/history/verdict.ts';
 import { CliError, EXIT } from '../../../../common/errors/cli-error.ts';

@@ -5,9 +5,9 @@
 
 import { isMap, type PolicyDocument } from '../load/policy-text.ts';
 import { canonical } from '../names/canonical.ts';
+import type { Freeze } from '../review/frozen.ts';
 import { NONE } from '../schema/quorum-schema.ts';
 import type { WrittenPolicy } from '../schema/schema.ts';
-import type { Freeze } from './frozen.ts';
 
 export type FactKind =
   | 'administrator'

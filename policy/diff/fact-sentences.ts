@@ -1,11 +1,11 @@
 /** Words a difference between two access models as a sentence about people, without keys or JSON. */
 
-import { quorumText } from '../diff/quorum-lines.ts';
 import { isMap, type PolicyDocument } from '../load/policy-text.ts';
 import { canonical } from '../names/canonical.ts';
+import type { Account } from '../review/people.ts';
 import { unlessNone } from '../schema/quorum-schema.ts';
 import { changedTerms, type FactDifference, type FactKind } from './access-facts.ts';
-import { type Account, accountName } from './people.ts';
+import { quorumText } from './quorum-lines.ts';
 
 type Wording = (difference: FactDifference) => string;
 
@@ -60,7 +60,9 @@ function otherTerms(difference: FactDifference, described: readonly string[]): s
   return [`${others.map((term) => `\`${term}\``).join(', ')} ${others.length === 1 ? 'differs' : 'differ'}`];
 }
 
+/** Lists every method, because any of them may be the dangerous one. */
 function listed(names: readonly string[]): string {
+  if (names.some((name) => name.startsWith('Admin.'))) return names.join(', ');
   const rest = names.length - MAX_NAMES;
   return names.slice(0, MAX_NAMES).join(', ') + (rest > 0 ? ` and ${rest} more` : '');
 }
@@ -108,7 +110,13 @@ function approverSentence(difference: FactDifference): string {
 
 function linkedNames(terms: PolicyDocument = {}): string[] {
   const { spiffeId = [], alsoActsAs = [] } = terms as { spiffeId?: string; alsoActsAs?: Account[] };
-  return [spiffeId, namesIn(terms, 'alsoRequestsAs'), alsoActsAs.map(accountName)].flat();
+  return [spiffeId, namesIn(terms, 'alsoRequestsAs'), alsoActsAs.map(accountWords)].flat();
+}
+
+/** An account is free text. Quoting keeps it from continuing the sentence. */
+function accountWords({ issuer, claim, value }: Account): string {
+  const name = `${issuer}:${claim}=${value}`;
+  return /^[\w@.:=/+-]+$/.test(name) ? name : JSON.stringify(name);
 }
 
 function quorumWords({ bind, ...rest }: PolicyDocument): string {
@@ -138,8 +146,7 @@ function governanceSentence({ change, before, terms }: FactDifference): string {
 
 function lifecycleSentence(difference: FactDifference): string {
   const { change, name, terms } = difference;
-  const keys = namesIn(terms, 'keys');
-  const guarded = `${listed(namesIn(terms, 'methods'))} on ${keys.length > 0 ? listed(keys) : 'every key'}`;
+  const guarded = `${listed(namesIn(terms, 'methods'))} on ${guardedKeys(terms)}`;
   if (change === 'removed') {
     return `the lifecycle rule ${name}, which required approval for ${guarded}, was removed`;
   }
@@ -149,8 +156,19 @@ function lifecycleSentence(difference: FactDifference): string {
   return itemSentence('the lifecycle rule', difference, [
     ...quorumClauses(difference),
     ...termClauses(difference, 'covers', ['methods']),
-    ...otherTerms(difference, ['quorum', 'methods']),
+    ...keyClauses(difference),
+    ...otherTerms(difference, ['quorum', 'methods', 'keys']),
   ]);
+}
+
+/** A lifecycle rule without `keys` covers every key. */
+function keyClauses(difference: FactDifference): string[] {
+  if (!changedTerms(difference).includes('keys')) return [];
+  return [`it now applies to ${guardedKeys(difference.terms)}, instead of ${guardedKeys(difference.before)}`];
+}
+
+function guardedKeys(terms: PolicyDocument | undefined): string {
+  return namesIn(terms, 'keys').join(', ') || 'every key';
 }
 
 function ruleNoun(terms: PolicyDocument): string {
