@@ -4,16 +4,30 @@ import type { History } from '../../audit/history/history.ts';
 import { textsOf } from '../../audit/history/verdict.ts';
 import type { NamedLog } from '../../audit/query/multi-log.ts';
 import type { LogQueries } from '../../audit/query/queries.ts';
+import type { Text } from '../../common/advice.ts';
 import type { CommandOptions } from '../../common/command-hint.ts';
 import { EXIT } from '../../common/errors/cli-error.ts';
 import { notice, paragraph } from '../document/builders.ts';
-import type { Document } from '../document/document.ts';
+import type { Document, Inline } from '../document/document.ts';
 import { renderHtml } from '../document/html.ts';
 import { html, relative } from '../document/markup.ts';
+import { hintText, messageText } from '../document/message.ts';
 import { failureReportOf } from '../shared/failure.ts';
+import { formPage } from './form-page.ts';
+import { NAMED_VIEWS } from './name-fields.ts';
+import { tidyParameters } from './parameters.ts';
 import { readOnly } from './read-only.ts';
+import { withResolvedNames } from './resolve-names.ts';
 import { ROUTES } from './routes.ts';
-import { periodChooser, periodOf, withPeriod } from './views/period.ts';
+import { InputError } from './views/input-error.ts';
+import {
+  PERIOD_PARAMETERS,
+  periodChooser,
+  periodForm,
+  periodOf,
+  withPeriod,
+  withPresentPeriod,
+} from './views/period.ts';
 import type { Upload } from './views/upload.ts';
 import type { ReadClient } from './views/view.ts';
 
@@ -75,32 +89,35 @@ for (const input of document.querySelectorAll('input[type=file]')) {
 export async function renderPage(
   backend: Backend,
   path: string,
-  params: URLSearchParams,
+  given: URLSearchParams,
   upload?: Upload,
 ): Promise<Page> {
   const { commandOptions } = backend;
+  const params = tidyParameters(path, given);
+  const typed = [...params.values(), upload?.name ?? ''];
   const address = (href: string): string => withPeriod(href, params);
   let scope = '';
   const page = (status: number, document: Document): Page => {
     const tabs = Object.entries(NAVIGATION).map(
       ([to, label]) =>
-        html`<a href="${relative(address(to))}"${to === (PARENTS[path] ?? path) && html` aria-current="page"`}>${label}</a>`,
+        html`<a href="${relative(withPresentPeriod(to, params))}"${to === (PARENTS[path] ?? path) && html` aria-current="page"`}>${label}</a>`,
     );
     const navigation = html`<a class="skip" href="#content">Skip to content</a><nav aria-label="Views">${tabs}</nav><small>Read-only console${scope}</small>`;
     const controls = html`${status !== 404 && !WITHOUT_PERIOD.includes(path) && periodChooser(path, params)}`;
+    const gapText = (gap: Text): Inline => messageText(gap, typed);
     return {
       status,
-      body: renderHtml(document, { navigation, controls, script: SCRIPT, commandOptions, address }),
+      body: renderHtml(document, { navigation, controls, script: SCRIPT, commandOptions, address, gapText }),
     };
   };
   const view = ROUTES.get(path);
   if (view === undefined) return page(404, problem('Page not found', `The console has no view at ${path}.`));
   try {
-    const period = periodOf(params, Date.now());
+    const period = periodOf(WITHOUT_PERIOD.includes(path) ? new URLSearchParams() : params, Date.now());
     const read = (client: ReadClient, history: History) => {
       const show = (log: LogQueries, { length }: readonly NamedLog[]) => {
         if (history.isMerged) scope = `, ${length} ${length === 1 ? 'broker' : 'brokers'}`;
-        return view({ client: readOnly(client), log, period, params, upload });
+        return withResolvedNames(path, view, { client: readOnly(client), log, period, params, upload });
       };
       return history.ask(show, { about: 'selected-brokers' });
     };
@@ -108,12 +125,37 @@ export async function renderPage(
     const { found, gaps } = await backend.withClient(read, (caveat) => caveats.push(caveat));
     return page(200, { ...found, gaps: [...caveats, ...textsOf(gaps), ...found.gaps] });
   } catch (error) {
-    const report = failureReportOf(error);
-    if (report === undefined) throw error;
-    const [status, title] = stateOf(report.exitCode, report.reason);
-    const message = report.reason === undefined ? report.message : `${report.reason}: ${report.message}`;
-    return page(status, problem(title, message, report.advice && [report.advice].flat().join('; ')));
+    return page(...failurePage(error, path, params, typed));
   }
+}
+
+/** @param typed the user's own texts, which the message may quote */
+function failurePage(
+  error: unknown,
+  path: string,
+  params: URLSearchParams,
+  typed: readonly string[],
+): [status: number, document: Document] {
+  const report = failureReportOf(error);
+  if (report === undefined) throw error;
+  const { exitCode, reason, message } = report;
+  const [status, title] = stateOf(exitCode, reason);
+  const text = messageText(reason === undefined ? message : `${reason}: ${message}`, typed);
+  // The broker's hint for an invalid request refers to a command's options.
+  const advice = reason === 'REQUEST_INVALID' ? '' : [report.advice ?? []].flat().join('; ');
+  const input = error instanceof InputError ? error : undefined;
+  const form = status === 400 ? formFor(path, input) : undefined;
+  if (form === undefined) return [status, problem(title, text, advice, typed)];
+  const whole = advice === '' ? text : [text, ': ', hintText(advice, typed)];
+  return [
+    status,
+    formPage(form, params, [{ parameter: input?.parameter, value: input?.value, text: whole }]),
+  ];
+}
+
+function formFor(path: string, input: InputError | undefined): Parameters<typeof formPage>[0] | undefined {
+  if (input === undefined || !PERIOD_PARAMETERS.includes(input.parameter)) return NAMED_VIEWS.get(path);
+  return { title: 'Choose a period', form: (params) => periodForm(path, params) };
 }
 
 function stateOf(exitCode: number, reason = ''): [status: number, title: string] {
@@ -124,7 +166,12 @@ function stateOf(exitCode: number, reason = ''): [status: number, title: string]
   return [502, 'This view is not available'];
 }
 
-export function problem(title: string, message: string, advice?: string): Document {
-  const next = advice === undefined ? [] : [paragraph(`Next: ${advice}`)];
+export function problem(
+  title: string,
+  message: Inline,
+  advice = '',
+  typed: readonly string[] = [],
+): Document {
+  const next = advice === '' ? [] : [paragraph(['Next: ', hintText(advice, typed)])];
   return { title, gaps: [], sections: [{ blocks: [notice('bad', message), ...next] }] };
 }

@@ -1,7 +1,7 @@
 /** Renders a document as one self-contained HTML page, for a report or for the console. */
 
 import { createHash } from 'node:crypto';
-import { Advice, distinctTexts, visibleCommand } from '../../common/advice.ts';
+import { Advice, distinctTexts, type Text, visibleCommand } from '../../common/advice.ts';
 import { type CommandOptions, withOptions } from '../../common/command-hint.ts';
 import { qualifyAbsences } from './absences.ts';
 import { isShownAsCode, plainText } from './builders.ts';
@@ -21,6 +21,8 @@ interface Shell {
   readonly commandOptions: CommandOptions;
   /** Completes the address of every link. */
   address(href: string): string;
+  /** Formats a gap, which only the console can tell from the user's own text in it. */
+  gapText(gap: Text): Inline;
 }
 
 /** Allows only the stylesheet and `script`, so a page can load nothing. */
@@ -46,7 +48,7 @@ export function renderHtml(document: Document, shell?: Shell): string {
 <title>${title} · Lastmile</title><link rel="icon" href="data:,"><style>${new Markup(STYLESHEET)}</style></head>
 <body><header><div><span class="brand">${LOGO}Lastmile</span>${shell?.navigation}</div></header>
 <main id="content"><div class="heading"><div><h1>${title}</h1>${subtitle !== undefined && html`<p>${inline(subtitle, link)}</p>`}</div>${shell?.controls}</div>
-${gaps.length > 0 && html`<div class="notice warning" role="alert"><strong>This answer is incomplete</strong><ul>${distinctTexts(gaps).map((gap) => html`<li>${inline(gap, link)}</li>`)}</ul></div>`}
+${gaps.length > 0 && html`<div class="notice warning" role="alert"><strong>This answer is incomplete</strong><ul>${distinctTexts(gaps).map((gap) => html`<li>${inline(shell?.gapText(gap) ?? gap, link)}</li>`)}</ul></div>`}
 ${body(document, link, shell)}</main>
 ${shell && html`<script>${new Markup(shell.script)}</script>`}</body></html>
 `.source;

@@ -4,7 +4,14 @@ import { sectionLink } from './links.ts';
 import { html } from './markup.ts';
 import { hintText, messageText } from './message.ts';
 
-const SHELL = { navigation: html``, controls: html``, script: '', commandOptions: {}, address: (to) => to };
+const SHELL = {
+  navigation: html``,
+  controls: html``,
+  script: '',
+  commandOptions: {},
+  address: (to) => to,
+  gapText: (gap) => gap,
+};
 const pageOf = (sections, more = {}) => renderHtml({ title: 'T', gaps: [], sections, ...more }, SHELL);
 const shown = (text) => /<p>(.*)<\/p>/.exec(pageOf([{ blocks: [{ type: 'text', text }] }]))![1];
 

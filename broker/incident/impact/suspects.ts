@@ -171,9 +171,7 @@ async function resolveIn(
     // A mistyped name must not look like an absence of impact.
     if ((await snapshot.last([{ anyOf: [reach.filter, reach.held ?? { anyOf: [] }] }])) === undefined) {
       const narrowed = kind === 'issuer' && query.claims?.size ? ' with these claims' : '';
-      snapshot.unmatched.add(
-        `no entry, at any time, involves ${kind} ${name}${narrowed}: check the spelling`,
-      );
+      noteUnmatched(snapshot, `involves ${kind} ${name}${narrowed}`);
     }
     await noteLimits(snapshot, suspect, query, followed);
     resolved.push({
@@ -185,6 +183,13 @@ async function resolveIn(
     });
   }
   return resolved;
+}
+
+/** A role with a scope gets the same words for a hidden name as for an unknown one. */
+function noteUnmatched({ coverage, unmatched }: LogSnapshot, what: string): void {
+  if (coverage.scoped)
+    unmatched.add(`no entry that your role can read ${what}: it may be outside your role's scope`);
+  else unmatched.add(`no entry, at any time, ${what}: check the spelling`);
 }
 
 /** Suspects of one dimension share a condition, because a filter allows many values but few parts. */
@@ -299,7 +304,7 @@ async function noteClaim(
     const { groups } = await snapshot.count([{ [dimension]: claimSpellings(values) }], [dimension]);
     const seen = new Set(groups.map((group) => group.values[0]));
     for (const value of values.filter((one) => !seen.has(one) && !seen.has(canonicalClaimValue(one))))
-      snapshot.unmatched.add(`no entry, at any time, has ${claim} ${value}: check the spelling`);
+      noteUnmatched(snapshot, `has ${claim} ${value}`);
   }
   const lacking: Filter = { [dimension]: '' };
   const [without] = (await snapshot.count([{ ...window, issuer }, lacking, USED], ['kind'])).groups;

@@ -31,6 +31,7 @@ import {
   requireCompleteListing,
 } from '../../investigation/query/gap-output.ts';
 import { ALSO, HISTORY, type OpenHistory } from '../../investigation/query/open-history.ts';
+import { withSerialsIn } from '../../investigation/query/token-names.ts';
 import {
   namesToCheck,
   unknownNames,
@@ -78,7 +79,8 @@ export function addAuditFind(audit: Command, context: CliContext): void {
       sought: await readSearchItems(context, flags),
       keepsAll: flags.format === 'csv',
     }),
-    run: (opened, { prepared }) => search(opened, prepared),
+    run: async (opened, { prepared }) =>
+      search(opened, { ...prepared, within: await withSerialsIn(opened, prepared.within) }),
     text({ findings, generations }, { flags }) {
       const only = soleFinding(findings, flags.digests);
       const text = only ? findingText(only, generations) : findingRows(problemsLast(findings), 'table');

@@ -31,7 +31,7 @@ const MAX_NAMES = 8;
 export async function access({ client, log, period, params }: ViewRequest): Promise<Document> {
   const current = await client.audit('GetAccess', {});
   const model = activeModel({ ...current, frozen: current.frozen.filter((one) => !isWorkloadRemoval(one)) });
-  const person = params.get('person')?.trim();
+  const person = params.get('person');
   if (person) return await personPage(model, person, log);
   const { found, gaps } = await askForPage(log, period, (all) =>
     accessChanges(logsOf(all), period, (hash) => storedPolicy([{ client }], hash)),

@@ -4,8 +4,9 @@ import { z } from 'zod';
 import { isDimension } from '../../../audit/query/dimensions.ts';
 import { conditionsOf, type Filter } from '../../../audit/query/filter.ts';
 import type { MergedRange } from '../../../audit/query/multi-log.ts';
-import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import { normaliseFilterValue } from '../../investigation/query/filter-options.ts';
+import type { TokenNames } from '../../investigation/query/token-names.ts';
+import { InputError, parsedAs } from './input-error.ts';
 
 const value = z.union([z.string(), z.number()]);
 const filterSchema: z.ZodType = z.lazy(() =>
@@ -22,56 +23,62 @@ const filterSchema: z.ZodType = z.lazy(() =>
     .refine((filter) => Object.keys(filter).every((name) => isDimension(name) || OPERATORS.includes(name))),
 );
 const OPERATORS = ['since', 'until', 'allOf', 'anyOf', 'not'];
-const CONTROLS = ['period', 'since', 'until', 'before', 'where', 'field', 'value'];
+const CONTROLS = ['period', 'since', 'until', 'before', 'where'];
 
-/** Returns the non-empty conditions of an address, with the form's `field` and `value` as one more. */
+/** Returns the non-empty conditions of an address. */
 export function conditionsIn(params: URLSearchParams): [name: string, value: string][] {
-  const pairs = [...params].filter(([name]) => !CONTROLS.includes(name));
-  const [field, value] = [params.get('field') ?? '', params.get('value') ?? ''];
-  const pair = field === 'encryption' && /^([^{=]+)=(.+)$/s.exec(value);
-  pairs.push(pair ? [`encryption:${pair[1]}`, pair[2]!] : [field, value]);
-  return pairs.filter(([, text]) => text.trim() !== '');
+  return [...params].filter(([name, text]) => !CONTROLS.includes(name) && text !== '');
 }
 
-/** @throws CliError for an unknown parameter, because ignoring it would show more entries than were asked for */
+/** @throws InputError for an unknown parameter, because ignoring it would show more entries than were asked for */
 export function filterIn(params: URLSearchParams): Filter {
   const filter: Record<string, string[]> = {};
   for (const [name, text] of conditionsIn(params)) {
-    if (!isDimension(name)) throw new CliError(EXIT.usage, `\`${name}\` is not a field of audit entries`);
-    filter[name] = [...(filter[name] ?? []), normaliseFilterValue(name, text)];
+    filter[name] = [...(filter[name] ?? []), conditionValue(name, text)];
   }
   const where = params.get('where');
   if (!where) return filter;
   try {
     const nested = filterSchema.parse(JSON.parse(where)) as Filter;
     return { ...filter, allOf: [nested] };
-  } catch (cause) {
-    throw new CliError(EXIT.usage, '`where` is not a valid filter', { advice: 'start a new search', cause });
+  } catch {
+    throw new InputError('where', where, '`where` is not a valid filter', 'clear this field');
   }
 }
 
+/** Returns the value as entries record it. @throws InputError */
+export function conditionValue(name: string, text: string): string {
+  if (!isDimension(name))
+    throw new InputError(name, text, `\`${name}\` is not a field of audit entries`, 'clear it');
+  return parsedAs(name, text, () => normaliseFilterValue(name, text));
+}
+
 /** Describes a nested filter, such as `kind = key-use and (reason = none or performed = yes)`. */
-export function filterText(filter: Filter): string {
+export function filterText(filter: Filter, tokens?: TokenNames): string {
   const { since, until, allOf = [], anyOf, not } = filter;
+  const nested = (one: Filter): string => filterText(one, tokens);
+  const shown = (dimension: string, one: string): string =>
+    (dimension === 'token' && tokens?.nameOf(one)) || one || '(none)';
   return [
     ...conditionsOf(filter).map(
-      ({ dimension, values }) => `${dimension} = ${values.map((one) => one || '(none)').join(' | ')}`,
+      ({ dimension, values }) =>
+        `${dimension} = ${[...new Set(values.map((one) => shown(dimension, one)))].join(' | ')}`,
     ),
     since && `time from ${since}`,
     until && `time before ${until}`,
-    ...allOf.map(filterText),
-    anyOf && `(${anyOf.map(filterText).join(' or ')})`,
-    not && `not (${filterText(not)})`,
+    ...allOf.map(nested),
+    anyOf && `(${anyOf.map(nested).join(' or ')})`,
+    not && `not (${nested(not)})`,
   ]
     .filter(Boolean)
     .join(' and ');
 }
 
-/** @throws CliError unless the parameter is a leaf index */
+/** @throws InputError unless the parameter is a leaf index */
 export function leafIn(params: URLSearchParams, name: string): number {
   const text = params.get(name) ?? '';
   if (/^\d{1,15}$/.test(text)) return Number(text);
-  throw new CliError(EXIT.usage, `\`${name}\` must be a leaf index, not \`${text}\``);
+  throw new InputError(name, text, `\`${name}\` must be a leaf index, not \`${text}\``);
 }
 
 /** Formats the `before` parameter: a leaf index, or `ORIGIN=LEAF` for each log of a cluster. */

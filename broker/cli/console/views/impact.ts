@@ -9,7 +9,6 @@ import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import { type Assessment, mergeFacts, supportedBy } from '../../../incident/impact/assessment.ts';
 import { assessImpact } from '../../../incident/impact/impact.ts';
 import { DECRYPTING, OUTCOME_UNKNOWN, RELEASED, USED } from '../../../incident/impact/log-snapshot.ts';
-import { SUSPECT_KINDS } from '../../../incident/impact/report.ts';
 import { code, command, fields, notice, paragraph } from '../../document/builders.ts';
 import type { Block, Document, Inline, Section, Stat } from '../../document/document.ts';
 import { formatPeriod, formatTime } from '../../document/format.ts';
@@ -19,19 +18,17 @@ import { containmentOf } from '../../investigation/impact/containment.ts';
 import { nextSteps } from '../../investigation/impact/next-steps.ts';
 import { suspectNamed } from '../../investigation/impact/selectors.ts';
 import { recordTables, type Table, tablesOf } from '../../investigation/impact/tables.ts';
+import { type IMPACT_KINDS, impactChoice, impactForm } from './forms.ts';
 import * as part from './parts.ts';
 import { linkedPeopleNotices } from './people.ts';
-import { periodFields } from './period.ts';
 import type { ViewRequest } from './view.ts';
 
-const KINDS = [...SUSPECT_KINDS, 'measurement'] as const;
 const LIMIT = 20;
 
 export async function impact(request: ViewRequest): Promise<Document> {
   const { log, period, params } = request;
-  const kind = KINDS.find((one) => params.has(one) || params.get('kind') === one) ?? 'workload';
-  const text = (params.get(kind) ?? params.get('name') ?? '').trim();
-  const chooser = chooserOf(params, kind, text);
+  const { kind, text } = impactChoice(params);
+  const chooser = chooserOf(params);
   const subtitle = 'Learn what a compromise reaches, and what to do';
   if (text === '') return { title: 'Impact', subtitle, gaps: [], sections: [chooser] };
   const { suspect, claims, selector } = selectionOf(kind, text);
@@ -85,19 +82,13 @@ function toneOf(assessment: Assessment, steps: readonly Text[]): 'bad' | 'warnin
   return supportedBy(search, { complete: 'good', uncertain: 'warning', incomplete: 'warning' });
 }
 
-function chooserOf(params: URLSearchParams, kind: string, name: string): Section {
-  const fields = [
-    { name: 'kind', label: 'Compromised item', options: KINDS, value: kind },
-    { name: 'name', label: 'Its name', value: name },
-    ...periodFields(params),
-  ];
+function chooserOf(params: URLSearchParams): Section {
   const text =
     'Name a workload by its SPIFFE ID, a key as KEY or KEY@VERSION, a credential by its SHA-256, a peer by its IP address, and a measurement or other claim as ISSUER:NAME=VALUE. The period is the time of the compromise.';
-  const form: Block = { type: 'form', action: '/impact', submit: 'Assess', fields };
-  return { title: 'Assess a compromise', blocks: [form, paragraph(text)] };
+  return { title: 'Assess a compromise', blocks: [impactForm(params), paragraph(text)] };
 }
 
-function selectionOf(kind: (typeof KINDS)[number], text: string) {
+function selectionOf(kind: (typeof IMPACT_KINDS)[number], text: string) {
   if (kind !== 'measurement') return { suspect: suspectNamed(kind, text), selector: { [kind]: text } };
   const [, issuer, claim, value] = /^([^:]+):([^=]{1,255})=(.+)$/.exec(text) ?? [];
   if (value === undefined)

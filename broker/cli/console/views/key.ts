@@ -2,14 +2,12 @@
 
 import type { LoadedPolicy } from '../../../../policy/load/load.ts';
 import type { LoadedRule } from '../../../../policy/load/load-rule.ts';
-import { isKeyName } from '../../../../policy/names/key-name.ts';
 import type { AccessModel } from '../../../../policy/review/access-model.ts';
 import { usersOfKey } from '../../../../policy/review/key-users.ts';
 import { matchesPattern, type Pattern } from '../../../../policy/rule/pattern.ts';
 import type { Filter } from '../../../audit/query/filter.ts';
 import { LastmileError } from '../../../client/transport/errors.ts';
 import { lastmileLine } from '../../../common/command-hint.ts';
-import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import { currentText, currentVersion } from '../../../keys/current-version.ts';
 import type { KeyVersion__Output } from '../../../proto/gen/lastmile/v1/KeyVersion.ts';
 import { activity } from '../../document/activity.ts';
@@ -18,10 +16,10 @@ import type { Block, Document, Inline, Link, Stat } from '../../document/documen
 import { formatPeriod, formatTime } from '../../document/format.ts';
 import { countLink, keyLink, viewLink, workloadLink } from '../../document/links.ts';
 import { activeModel } from '../../investigation/query/reviewed-policy.ts';
+import { lookupForm } from './forms.ts';
 import { freezeState } from './freezes.ts';
 import { budgetsLeft, quorumsAndWindows, waitingRequests } from './key-controls.ts';
 import * as part from './parts.ts';
-import { periodFields } from './period.ts';
 import { panel, type ViewRequest } from './view.ts';
 
 interface KeyAccess {
@@ -35,7 +33,6 @@ export async function key(request: ViewRequest): Promise<Document> {
   const { log, period, params } = request;
   const name = params.get('name');
   if (!name) return await keyList(request);
-  if (!isKeyName(name)) throw new CliError(EXIT.usage, `\`${name}\` is not a key name`);
   const own = { key: name };
   const totals = await activity(log, own, period);
   const allowed = part.usesOf(totals);
@@ -113,23 +110,13 @@ async function keyList(request: ViewRequest): Promise<Document> {
       'Rejected ciphertexts': (name: string) => usage.get(name)?.rejections ?? '0',
     }),
   };
-  const fields = [{ name: 'name', label: 'Open any key', placeholder: 'payments/jwt' }];
   return {
     title: 'Keys',
     subtitle: `${formatPeriod(request.period)}, busiest first`,
     gaps: [...totals.gaps, ...(catalog ? [] : ['your role cannot list keys, so unused keys are omitted'])],
     sections: [
       { blocks: part.table(names, 'No key was requested in this period.', columns) },
-      {
-        blocks: [
-          {
-            type: 'form',
-            action: '/key',
-            submit: 'Open',
-            fields: [...fields, ...periodFields(request.params)],
-          },
-        ],
-      },
+      { blocks: [lookupForm('/key', request.params)] },
     ],
   };
 }

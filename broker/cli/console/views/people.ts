@@ -14,6 +14,7 @@ import { hasActed } from '../../reports/has-acted.ts';
 import { linkedPeople } from '../../reports/linked-people.ts';
 import { otherPowersText } from '../../reports/linked-powers.ts';
 import { personConclusion, personLists, powerClauses, sentenceOf } from '../../reports/person-access.ts';
+import { lookupForm } from './forms.ts';
 import { MAX_ROWS } from './parts.ts';
 import type { ViewRequest } from './view.ts';
 
@@ -50,12 +51,7 @@ export function peopleBlocks(model: AccessModel): Block[] {
       empty: 'The policy names no person.',
     },
     paragraph(`${cut}People whom only a wildcard admits, such as those who log in, are not listed.`),
-    {
-      type: 'form',
-      action: '/access',
-      submit: 'Open',
-      fields: [{ name: 'person', label: 'Open any person', placeholder: "An approver's id or a SPIFFE ID" }],
-    },
+    lookupForm('/access', new URLSearchParams()),
   ];
 }
 

@@ -14,6 +14,7 @@ import { renderHtml } from '../../document/html.ts';
 import { renderMarkdown } from '../../document/markdown.ts';
 import { gatherIncident } from '../../reports/incident.ts';
 import { gatherPeriod } from '../../reports/periodic/periodic.ts';
+import { tidyParameters } from '../parameters.ts';
 import { ROUTES } from '../routes.ts';
 import { periodOf } from './period.ts';
 
@@ -53,7 +54,8 @@ function show(address, coverage = {}, upload?) {
     const findings = answers[name]['findings'] as { id: string }[];
     return id ? { ...answers[name], findings: findings.filter((one) => one.id === id) } : answers[name];
   };
-  const { pathname, searchParams: params } = new URL(address, 'http://console');
+  const { pathname, searchParams } = new URL(address, 'http://console');
+  const params = tidyParameters(pathname, searchParams);
   return ROUTES.get(pathname)!({
     client: { admin: call, audit: call, approvals: call },
     log: {
@@ -346,8 +348,6 @@ it.each([
   ['/search?where={', 'not a valid filter'],
   ['/search?before=-1', 'leaf index'],
   ['/entry?leaf=x', 'leaf index'],
-  ['/workload?id=--help', 'not a SPIFFE ID'],
-  ['/key?name=a/*', 'not a key name'],
   ['/finding?id=F-1', 'no finding'],
   ['/impact?credential=package.json', 'a SHA-256 in hex'],
   ['/impact?measurement=pcr0', 'ISSUER:NAME=VALUE'],

@@ -1,13 +1,11 @@
 /** The Workload view: one workload's timeline, keys, evidence and denials, or the list of workloads. */
 
 import { claimSubject } from '../../../../policy/names/claim-name.ts';
-import { spiffeIdOrUndefined } from '../../../../policy/rule/scope.ts';
 import { UNSERVED_REASONS } from '../../../audit/query/denials.ts';
 import { evidenceOf } from '../../../audit/query/dimensions.ts';
 import { logsOf } from '../../../audit/query/multi-log.ts';
 import { countAll, firstEntries } from '../../../audit/query/queries.ts';
 import { lastmileLine } from '../../../common/command-hint.ts';
-import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import { regroup } from '../../../incident/impact/log-snapshot.ts';
 import { activity } from '../../document/activity.ts';
 import { code, command, fields, paragraph } from '../../document/builders.ts';
@@ -16,10 +14,10 @@ import { formatPeriod, formatTime } from '../../document/format.ts';
 import { keyLink, searchLink, viewLink, workloadLink } from '../../document/links.ts';
 import { evidenceFields } from './entry.ts';
 import { findingTable, markersOf } from './findings.ts';
+import { lookupForm } from './forms.ts';
 import { activeFreezes, freezeState } from './freezes.ts';
 import * as part from './parts.ts';
 import { linkedPeopleNotices } from './people.ts';
-import { periodFields } from './period.ts';
 import type { ViewRequest } from './view.ts';
 
 /** Short-lived credentials would otherwise fill the page. */
@@ -29,7 +27,6 @@ export async function workload(request: ViewRequest): Promise<Document> {
   const { client, log, period, params } = request;
   const id = params.get('id');
   if (!id) return await workloadList(request);
-  if (spiffeIdOrUndefined(id) === undefined) throw new CliError(EXIT.usage, `\`${id}\` is not a SPIFFE ID`);
   const own = { workload: id };
   const [totals, identity, denials, found, linked] = await Promise.all([
     activity(log, own, period),
@@ -77,23 +74,13 @@ async function workloadList(request: ViewRequest): Promise<Document> {
     workloadLink(name),
     frozen.has(name) ? [' ', { text: 'frozen', tone: 'bad' as const }] : '',
   ];
-  const inputs = [{ name: 'id', label: 'Open any workload', placeholder: 'spiffe://example.org/ns/…' }];
   return {
     title: 'Workloads',
     subtitle: `Workloads that requested a key, ${formatPeriod(request.period)}, busiest first`,
     gaps: totals.gaps,
     sections: [
       { blocks: part.usageTable(rows, 'Workload', label, 'No workload requested a key.') },
-      {
-        blocks: [
-          {
-            type: 'form',
-            action: '/workload',
-            submit: 'Open',
-            fields: [...inputs, ...periodFields(request.params)],
-          },
-        ],
-      },
+      { blocks: [lookupForm('/workload', request.params)] },
     ],
   };
 }

@@ -38,7 +38,7 @@ const OPTIONS: Readonly<Record<Exclude<Field, 'encryption'> | DigestDimension, R
   ],
   rule: ['--rule <id>', 'rule or role that decided the request'],
   policy: ['--policy <hash>', 'hash of the active policy: sha256:…'],
-  token: ['--token <serial>', 'token on which the operation was attempted'],
+  token: ['--token <name|serial>', 'token on which the operation was attempted'],
   generation: ['--generation <leaf>', 'leaf index of the runtime manifest'],
   credential: ['--credential <sha256>', "digest of the caller's certificate, credential or evidence", asHex],
   credentialKey: ['--credential-key <sha256>', "digest of the caller's public key", asHex],

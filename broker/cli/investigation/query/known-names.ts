@@ -1,26 +1,41 @@
-/** Reads the names of keys, workloads, approvers, rules and tokens from audit entries and stored policies. */
+/** Reads the names that audit entries, the key catalog and stored policies have. */
 
 import { hash as digest } from 'node:crypto';
 import { GOVERNANCE_RULE } from '../../../../policy/quorum.ts';
 import type { Dimension } from '../../../audit/query/dimensions.ts';
 import type { Filter } from '../../../audit/query/filter.ts';
-import { allEntries, countAll, firstEntries, type LogQueries } from '../../../audit/query/queries.ts';
+import {
+  allEntries,
+  countAll,
+  firstEntries,
+  type LogQueries,
+  type Period,
+} from '../../../audit/query/queries.ts';
 import type { ControlClient } from '../../../client/control-client.ts';
 import { decodeText } from '../../../common/text/decode.ts';
 import type { GetAccessResponse__Output as Access } from '../../../proto/gen/lastmile/v1/GetAccessResponse.ts';
 import { isDenial } from '../../shared/denied-request.ts';
 
-/** A `token` is given by its name or its serial, and a `serial` only by the serial. */
-export type NameKind = 'key' | 'workload' | 'approver' | 'rule' | 'token' | 'serial';
+/** The kinds that the broker defines in its catalog, configuration or policy. */
+export type DefinedKind = 'key' | 'workload' | 'approver' | 'rule' | 'token';
 
-const DIMENSIONS: Readonly<Record<NameKind, readonly Dimension[]>> = {
-  key: ['key'],
-  workload: ['workload', 'onBehalfOf'],
-  approver: ['approver'],
-  rule: ['rule'],
-  token: ['token'],
-  serial: ['token'],
-};
+/** The kinds that only audit entries have. A `version` is written `KEY@VERSION`. */
+export type LoggedKind =
+  | 'version'
+  | 'operation'
+  | 'reason'
+  | 'algorithm'
+  | 'issuer'
+  | 'approval'
+  | 'policy'
+  | 'credential'
+  | 'credentialKey'
+  | 'evidence'
+  | 'ca'
+  | 'peer';
+
+export type NameKind = DefinedKind | LoggedKind;
+
 /** A request that was denied or failed, and a freeze, can name a key that does not exist. */
 const OF_REAL_KEY: Filter = {
   not: { anyOf: [{ decision: 'deny' }, { performed: ['no', 'unknown'] }, { kind: ['freeze', 'unfreeze'] }] },
@@ -38,37 +53,34 @@ interface PolicyNames {
 
 /** Takes one short query if the name is in use. @param name may be a pattern */
 export async function isLogged(log: LogQueries, kind: NameKind, name: string): Promise<boolean> {
-  for (const dimension of DIMENSIONS[kind]) {
-    const { entries } = await firstEntries(log, { ...evidenceFor(kind), [dimension]: name }, { limit: 1 });
+  for (const filter of filtersFor(kind, name)) {
+    const { entries } = await firstEntries(log, { ...evidenceFor(kind), ...filter }, { limit: 1 });
     if (entries.length > 0) return true;
   }
   return false;
 }
 
-export async function loggedNames(log: LogQueries, kind: NameKind): Promise<string[]> {
+function filtersFor(kind: NameKind, name: string): Filter[] {
+  if (kind !== 'version') return dimensionsOf(kind).map((dimension) => ({ [dimension]: name }));
+  const [key, version] = name.split('@');
+  return [{ key, version }];
+}
+
+export async function loggedNames(log: LogQueries, kind: NameKind, period: Period = {}): Promise<string[]> {
   const names: string[][] = [];
-  for (const dimension of DIMENSIONS[kind]) {
-    const { groups } = await countAll(log, evidenceFor(kind), [dimension]);
+  for (const dimension of dimensionsOf(kind)) {
+    const { groups } = await countAll(log, { ...evidenceFor(kind), ...period }, [dimension]);
     names.push(groups.flatMap(({ values }) => values[0] || []));
   }
   return names.flat();
 }
 
-function evidenceFor(kind: NameKind): Filter {
-  return kind === 'key' ? OF_REAL_KEY : {};
+function dimensionsOf(kind: NameKind): Dimension[] {
+  return kind === 'workload' ? ['workload', 'onBehalfOf'] : [kind];
 }
 
-/** Returns every token that a runtime manifest lists. One that was never reached has an empty serial. */
-export async function loggedTokens(log: LogQueries): Promise<{ name: string; serial: string }[]> {
-  const tokens = [];
-  for await (const { entry } of allEntries(log, { kind: 'software-generation' })) {
-    // A copy of a log is untrusted.
-    const listed: unknown[] = [entry.detail?.['tokens'] ?? []].flat();
-    for (const { name = '', serial = '' } of listed.map(Object)) {
-      tokens.push({ name: String(name), serial: String(serial) });
-    }
-  }
-  return tokens;
+function evidenceFor(kind: NameKind): Filter {
+  return kind === 'key' ? OF_REAL_KEY : {};
 }
 
 /** Reads what a broker has in its catalog and its policies. `client` is undefined for a copy of a log. */
@@ -83,12 +95,21 @@ export class BrokerNames {
   }
 
   async active(kind: NameKind): Promise<string[]> {
-    if (kind === 'token' || kind === 'serial') return [];
+    if (kind !== 'key' && !IN_POLICIES.includes(kind)) return [];
     const access = await this.#activeAccess();
     if (access === undefined) return [];
     if (kind === 'key') return access.abilities.map(({ key }) => key);
     const names = await namesIn(access.policy, kind);
     return kind === 'workload' ? [...names, ...access.administrators] : names;
+  }
+
+  /** True if a freeze, or a rule without a wildcard, has the name. Either may be mistyped, or precede a key's creation. */
+  async mentions(kind: NameKind, name: string): Promise<boolean> {
+    const access = await this.#activeAccess();
+    if (access === undefined) return false;
+    if (access.frozen.some(({ subject }) => subject === name)) return true;
+    if (kind !== 'key' || !Buffer.from(access.policy).includes(name)) return false;
+    return (await namesIn(access.policy, kind)).includes(name);
   }
 
   /** Parses only the policies whose text may have `name`. A tenant's file omits the prefix of its ids. */
@@ -147,6 +168,8 @@ async function namesIn(policy: Uint8Array, kind: NameKind): Promise<string[]> {
   const { loadPolicy } = await import('../../../../policy/load/load.ts');
   const { ADMINISTRATORS_ROLE } = await import('../../../../policy/load/load-roles.ts');
   const { approvers, rules, roles, lifecycle } = loadPolicy(policy, { isInForce: true });
+  if (kind === 'key')
+    return [...rules, ...lifecycle].flatMap(({ keys = [] }) => keys.map(({ text }) => text));
   if (kind === 'approver') return approvers.map(({ id }) => id);
   return [...[...rules, ...roles, ...lifecycle].map(({ id }) => id), GOVERNANCE_RULE, ADMINISTRATORS_ROLE];
 }

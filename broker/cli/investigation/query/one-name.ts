@@ -1,7 +1,7 @@
 /** Says that a filter on one name is not a person's whole activity. It reads no policy, so it reveals no link. */
 
 import type { Filter } from '../../../audit/query/filter.ts';
-import { advice, suggest, type Text } from '../../../common/advice.ts';
+import { advice, mention, suggest, type Text } from '../../../common/advice.ts';
 import { lastmileLine } from '../../../common/command-hint.ts';
 
 /**
@@ -12,7 +12,9 @@ export function oneNameNote(filter: Filter, isScoped: boolean): Text | undefined
   const named = namedIn(filter);
   if (named === undefined) return undefined;
   const [name, omitted] = named;
-  if (isScoped) return `${omitted}; --person includes those, but needs a role without a scope`;
+  if (isScoped) {
+    return advice`${omitted}; ${mention('audit query --person')} includes those, but needs a role without a scope`;
+  }
   return advice`${omitted}; to include those, run ${suggest(lastmileLine`audit query --person ${name}`)}`;
 }
 

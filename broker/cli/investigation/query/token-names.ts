@@ -1,8 +1,10 @@
 /** Translates between a token's name, which people use, and its serial, which audit entries record. */
 
+import type { Filter } from '../../../audit/query/filter.ts';
 import { allEntries, type LogQueries } from '../../../audit/query/queries.ts';
 import type { ControlClient } from '../../../client/control-client.ts';
 import { isDenial } from '../../shared/denied-request.ts';
+import type { OpenHistory } from './open-history.ts';
 
 interface Token {
   readonly name: string;
@@ -53,6 +55,24 @@ export class TokenNames {
   serialsOf(name: string): string[] {
     return this.#tokens.flatMap((one) => (one.name === name && one.serial) || []);
   }
+}
+
+/** Lets a filter name a token by its name or its serial. */
+export async function withTokenSerials(sources: TokenSources, filter: Filter): Promise<Filter> {
+  if (filter.token === undefined) return filter;
+  const tokens = await TokenNames.read(sources);
+  const serialsFor = (given: string): string[] => {
+    const serials = tokens.serialsOf(given);
+    return serials.length === 0 || tokens.serials.includes(given) ? [given] : serials;
+  };
+  return { ...filter, token: [filter.token].flat().map(String).flatMap(serialsFor) };
+}
+
+/** Like `withTokenSerials`, for a command's logs. */
+export async function withSerialsIn({ history, client }: OpenHistory, filter: Filter): Promise<Filter> {
+  if (filter.token === undefined) return filter;
+  const about = 'selected-brokers';
+  return (await history.ask((log) => withTokenSerials({ log, client }, filter), { about })).found;
 }
 
 async function loggedTokens(log: LogQueries): Promise<Token[]> {

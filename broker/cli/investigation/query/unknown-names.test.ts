@@ -4,7 +4,7 @@ import { AuditLogFixture, draftOf } from '../../../../test/fakes/audit/audit-log
 import { History } from '../../../audit/history/history.ts';
 import type { Sequencer } from '../../../audit/sequencer.ts';
 import { Failure } from '../../../common/errors/failure.ts';
-import { namesToCheck, unknownNames, unknownNameText } from './unknown-names.ts';
+import { namesToCheck, unknownNames, unknownNamesJson, unknownNameText } from './unknown-names.ts';
 
 const id = (name: string) => `spiffe://example.org/${name}`;
 const policyWith = (rule: string, workload: string) =>
@@ -55,7 +55,7 @@ it.each([
   ['rule', 'idle-rule'],
   ['rule', 'removed-rule'],
   ['token', 'main'],
-  ['serial', '3f1c2a'],
+  ['token', '3f1c2a'],
 ])('knows the %s %s', async (kind, name) => {
   expect(await search(kind, name)).toEqual([]);
 });
@@ -69,12 +69,17 @@ it.each([
   ['approver', 'ana', ['anna']],
   ['rule', 'idle-rul', ['idle-rule']],
   ['token', 'mian', ['main']],
-  ['serial', 'main', ['3f1c2a']],
 ])('has never known the %s %s, and offers %j', async (kind, name, nearest) => {
   const unknown = await search(kind, name);
   const wasRequested = name === 'payments/jtw' || undefined;
   expect(unknown).toEqual([{ kind, name, nearest, isCertain: true, wasRequested }]);
   expect(unknownNameText(unknown[0])).toMatch(/^The broker has never known /);
+});
+
+it('offers the key whose last segment was given', async () => {
+  expect(unknownNamesJson(await search('key', 'jwt'))).toEqual({
+    unknownNames: [{ kind: 'key', name: 'jwt', nearest: ['payments/jwt'], isCertain: true }],
+  });
 });
 
 it('gives a scoped reader the same answer for an unknown name as for a hidden one', async () => {

@@ -1,57 +1,90 @@
 /** Tells a name that the broker has never known from one without entries, so that a typing error gets no all-clear. */
 
-import { verdictOf } from '../../../audit/history/verdict.ts';
+import type { History } from '../../../audit/history/history.ts';
+import { type Gap, verdictOf } from '../../../audit/history/verdict.ts';
 import { conditionsOf, type Filter } from '../../../audit/query/filter.ts';
-import { firstEntries, type LogQueries } from '../../../audit/query/queries.ts';
+import { firstEntries, type LogQueries, type Period } from '../../../audit/query/queries.ts';
 import { patternTest } from '../../../audit/query/values.ts';
-import { nearestNames } from '../../../common/text/nearest-names.ts';
+import type { ControlClient } from '../../../client/control-client.ts';
 import { paragraph } from '../../shared/layout.ts';
-import { BrokerNames, isLogged, loggedNames, loggedTokens, type NameKind } from './known-names.ts';
-import type { OpenHistory } from './open-history.ts';
+import { BrokerNames, type DefinedKind, isLogged, loggedNames, type NameKind } from './known-names.ts';
+import { alikeNames, candidatesAmong, isShortened, vocabularyOf } from './similar-names.ts';
+import { TokenNames } from './token-names.ts';
 
 export interface AskedName {
   readonly kind: NameKind;
   /** A key or a workload may be a pattern. */
   readonly name: string;
+  /** Set if the reader must choose one name, so that a pattern only yields candidates. */
+  readonly needsOne?: boolean | undefined;
 }
 
-export interface UnknownName extends AskedName {
-  /** Known names that are spelled alike, nearest first. For a token's name given as a `serial`, its serials. */
+export interface UnknownName extends Pick<AskedName, 'kind' | 'name'> {
+  /** Known names that have it as a part or are spelled alike, nearest first. */
   readonly nearest: readonly string[];
-  /** False if a policy that could have the name was not read. */
+  /** False if a policy or a part of the log that could have the name was not read. */
   readonly isCertain: boolean;
   /** Set for a key that entries name, although it never existed. */
   readonly wasRequested?: true;
 }
 
-type Sources = Pick<OpenHistory, 'history' | 'brokers'>;
+/** A name that the reader cannot find, although it may exist. */
+export interface MissingName extends UnknownName {
+  /** Every known name that it is short for, or that matches it as a pattern. */
+  readonly candidates?: readonly string[];
+  /** The parts of the history that were not searched. */
+  readonly gaps?: readonly Gap[];
+}
 
-const FILTERED: Readonly<Record<string, NameKind>> = {
+interface Sources {
+  readonly history: Pick<History, 'ask'>;
+  readonly brokers: readonly { readonly client: Pick<ControlClient, 'audit'> }[];
+}
+
+interface SearchOptions {
+  /** Limits the suggestions for the kinds that have a great many names, such as credentials. */
+  readonly period?: Period;
+  readonly needsWholeHistory?: boolean;
+}
+
+const MAX_NEAREST = 3;
+const FILTERED: Readonly<Record<string, DefinedKind>> = {
   key: 'key',
   workload: 'workload',
   onBehalfOf: 'workload',
   approver: 'approver',
   rule: 'rule',
-  token: 'serial',
+  token: 'token',
+};
+const NOUNS: Readonly<Record<DefinedKind, string>> = {
+  key: 'a key',
+  workload: 'a workload',
+  approver: 'an approver',
+  rule: 'a rule or role',
+  token: 'a token',
 };
 
-const NOUNS: Readonly<Record<NameKind, string>> = {
-  key: 'a key named',
-  workload: 'a workload named',
-  approver: 'an approver named',
-  rule: 'a rule or role named',
-  token: 'a token named',
-  serial: 'a token with the serial',
-};
+export function isDefined(kind: NameKind): kind is DefinedKind {
+  return Object.hasOwn(NOUNS, kind);
+}
+
+/** Returns those of `asked` that no audit entry, key or policy has. Returns none unless the whole history was searched. */
+export function unknownNames(sources: Sources, asked: readonly AskedName[]): Promise<UnknownName[]> {
+  return missingNames(sources, asked, { needsWholeHistory: true });
+}
 
 /**
- * Returns those of `asked` that no audit entry, key or policy has. Returns none unless the whole history was searched,
- * so a scoped role or a tenant cannot tell an unknown name from a hidden one. A failed search changes no exit code.
+ * Returns those of `asked` that nothing has which the reader can read. A scoped role or a tenant gets the same answer
+ * for an unknown name as for a hidden one. A failed search changes no exit code.
  */
-export async function unknownNames(sources: Sources, asked: readonly AskedName[]): Promise<UnknownName[]> {
+export async function missingNames(
+  sources: Sources,
+  asked: readonly AskedName[],
+  options: SearchOptions = {},
+): Promise<MissingName[]> {
   if (asked.length === 0) return [];
   try {
-    return await search(sources, asked);
+    return await search(sources, asked, options);
   } catch (error) {
     // The search reads more than the answer did, so a broker, a role or an archive may fail only here.
     if (error instanceof TypeError) throw error;
@@ -70,14 +103,33 @@ export function namesToCheck(filter: Filter, found: number): AskedName[] {
   });
 }
 
-/** Returns one or two sentences, unescaped. */
-export function unknownNameText({ kind, name, nearest, isCertain }: UnknownName): string {
-  const what =
-    testOf({ kind, name }) === undefined ? `${NOUNS[kind]} ${name}` : `a ${kind} that matches ${name}`;
-  const fact = isCertain
-    ? `The broker has never known ${what}.`
-    : `Neither the audit log nor a policy that could be read has ${what}.`;
+/** Returns one to three sentences, unescaped. */
+export function unknownNameText(missing: MissingName): string {
+  const { nearest } = missing;
+  const fact = absenceText(missing);
   return nearest.length === 0 ? fact : `${fact} Did you mean ${nearest.join(' or ')}?`;
+}
+
+/** Says where the name was not found, without the suggestions. */
+export function absenceText(missing: MissingName): string {
+  const { kind, isCertain, gaps = [] } = missing;
+  const what = describe(missing);
+  if (isScoped(gaps))
+    return `No entry that your role can read has ${what}. It may be outside your role's scope.`;
+  if (!isDefined(kind)) return `No audit entry${gaps.length > 0 ? ' that could be read' : ''} has ${what}.`;
+  if (gaps.length > 0)
+    return `The audit log is incomplete, and no entry or policy that could be read has ${what}.`;
+  if (isCertain) return `The broker has never known ${what}.`;
+  return `Neither the audit log nor a policy that could be read has ${what}.`;
+}
+
+function describe(asked: AskedName): string {
+  const { kind, name } = asked;
+  if (isDefined(kind))
+    return `${NOUNS[kind]} ${testOf(asked) === undefined ? 'named' : 'that matches'} ${name}`;
+  const noun = kind === 'credentialKey' ? "credential's key" : kind;
+  if (isShortened(asked)) return `a digest that starts with ${name} as its ${noun} in this period`;
+  return `the ${noun} ${name}`;
 }
 
 /** Returns a paragraph for each name. */
@@ -85,51 +137,95 @@ export function unknownNamesText(unknown: readonly UnknownName[]): string {
   return unknown.map((one) => paragraph('', unknownNameText(one), 2)).join('');
 }
 
-/** Returns the member to spread into a command's JSON. */
-export function unknownNamesJson(unknown: readonly UnknownName[]): { unknownNames?: readonly UnknownName[] } {
+/** Returns the member to spread into a command's JSON, which has only the names that the whole history lacks. */
+export function unknownNamesJson(missing: readonly MissingName[]): { unknownNames?: readonly UnknownName[] } {
+  const unknown = missing
+    .filter(({ gaps }) => gaps === undefined)
+    .map(({ candidates: _all, ...rest }) => rest);
   return unknown.length === 0 ? {} : { unknownNames: unknown };
 }
 
-async function search({ history, brokers }: Sources, asked: readonly AskedName[]): Promise<UnknownName[]> {
-  const { found: unlogged, gaps } = await history.ask(
+async function search(
+  { history, brokers }: Sources,
+  asked: readonly AskedName[],
+  { period = {}, needsWholeHistory = false }: SearchOptions,
+): Promise<MissingName[]> {
+  const { found: unlogged, ...answer } = await history.ask(
     (log) => unloggedOf(log, asked),
     (names) => ({ about: names.length > 0 ? 'all-entries' : 'selected-brokers' }),
   );
-  if (unlogged.length === 0 || verdictOf(gaps, 'absence').status !== 'complete') return [];
+  const gaps = verdictOf(answer.gaps, 'absence').blocking;
+  if (unlogged.length === 0 || (needsWholeHistory && gaps.length > 0)) return [];
   const { found } = await history.ask(
     async (log) => {
-      const broker = new BrokerNames(brokers[0]?.client, log);
-      const unknown: UnknownName[] = [];
-      for (const one of unlogged) unknown.push(...(await ifUnknown(one, log, broker)));
-      return unknown;
+      const broker = new BrokerNames(isScoped(gaps) ? undefined : brokers[0]?.client, log);
+      const missing: MissingName[] = [];
+      for (const one of unlogged) missing.push(...(await ifUnknown(one, log, broker, period)));
+      return missing;
     },
     { about: 'selected-brokers' },
   );
-  return found;
+  return gaps.length === 0 ? found : found.map((one) => ({ ...one, isCertain: false, gaps }));
+}
+
+function isScoped(gaps: readonly Gap[]): boolean {
+  return gaps.some(({ isDenied }) => isDenied);
 }
 
 async function unloggedOf(log: LogQueries, asked: readonly AskedName[]): Promise<AskedName[]> {
   const unlogged: AskedName[] = [];
-  for (const one of asked) if (!(await isLogged(log, one.kind, one.name))) unlogged.push(one);
+  for (const one of asked) {
+    if (vocabularyOf(one.kind).includes(one.name)) continue;
+    if (needsChoice(one) || !(await isLogged(log, one.kind, one.name))) unlogged.push(one);
+  }
   return unlogged;
 }
 
-async function ifUnknown(asked: AskedName, log: LogQueries, broker: BrokerNames): Promise<UnknownName[]> {
+/** True if no query can take the name as it is. */
+export function needsChoice(asked: AskedName): boolean {
+  return isShortened(asked) || (asked.needsOne === true && testOf(asked) !== undefined);
+}
+
+async function ifUnknown(
+  asked: AskedName,
+  log: LogQueries,
+  broker: BrokerNames,
+  period: Period,
+): Promise<MissingName[]> {
   const { kind, name } = asked;
-  const matches = testOf(asked) ?? ((known: string) => known === name);
-  const tokens = kind === 'token' || kind === 'serial' ? await loggedTokens(log) : [];
-  const spellings = tokens.flatMap((one) => (kind === 'token' ? [one.name, one.serial] : [one.serial]));
-  const active = [...spellings.filter(Boolean), ...(await broker.active(kind))];
-  if (active.some(matches)) return [];
+  const pattern = testOf(asked);
+  const isIn = (names: readonly string[]): boolean =>
+    !needsChoice(asked) && names.some(pattern ?? ((known) => known === name));
+  const active = await activeNames(kind, log, broker);
+  if (isIn(active)) return [];
   const earlier = await broker.earlier(kind, name);
-  if (earlier.names.some(matches)) return [];
-  const serials = new Set(tokens.flatMap((one) => (one.name === name && one.serial) || []));
-  const alike = nearestNames(name, [...active, ...(await loggedNames(log, kind))]);
-  const nearest = serials.size > 0 ? [...serials] : alike;
-  const unknown = { kind, name, nearest, isCertain: earlier.isWhole };
-  if (kind !== 'key') return [unknown];
-  const { entries } = await firstEntries(log, { key: name }, { limit: 1 });
-  return [entries.length > 0 ? { ...unknown, wasRequested: true } : unknown];
+  if (isIn(earlier.names)) return [];
+  const known = [...new Set([...active, ...(await namesInLog(kind, log, period)), ...earlier.names])];
+  const candidates = pattern ? known.filter(pattern) : candidatesAmong(known, asked);
+  const nearest = [...new Set([...candidates, ...alikeNames(known, asked)])].slice(0, MAX_NEAREST);
+  const wasRequested =
+    kind === 'key' && (await firstEntries(log, { key: name }, { limit: 1 })).entries.length > 0;
+  return [
+    {
+      kind,
+      name,
+      nearest,
+      isCertain: earlier.isWhole,
+      ...(wasRequested && { wasRequested }),
+      ...(candidates.length > 0 && { candidates }),
+    },
+  ];
+}
+
+async function activeNames(kind: NameKind, log: LogQueries, broker: BrokerNames): Promise<string[]> {
+  if (kind !== 'token') return [...vocabularyOf(kind), ...(await broker.active(kind))];
+  const { names, serials } = await TokenNames.read({ log });
+  return [...names, ...serials];
+}
+
+async function namesInLog(kind: NameKind, log: LogQueries, period: Period): Promise<string[]> {
+  if (kind === 'version') return [];
+  return await loggedNames(log, kind, isDefined(kind) ? {} : period);
 }
 
 /** Undefined unless the name is a pattern. */

@@ -11,8 +11,8 @@ import { coverageText, incompleteSummary } from '../../../investigation/query/ga
 import { excludedRepeats, mergedRepeats } from '../../../investigation/query/merged-repeats.ts';
 import type { OpenHistory } from '../../../investigation/query/open-history.ts';
 import {
+  missingNames,
   namesToCheck,
-  unknownNames,
   unknownNamesJson,
   unknownNamesText,
 } from '../../../investigation/query/unknown-names.ts';
@@ -48,9 +48,9 @@ export async function countEntries(
   const summary = hasLeaves && each[0] ? countSummary(each[0]) : mergedCountSummary(each);
   const hasOtherCondition = (range.from ?? range.before ?? flags.person) !== undefined;
   const asked = namesToCheck(filter, total);
-  const unknown = await unknownNames(opened, asked);
+  const unknown = await missingNames(opened, asked);
   // "No logged use" would be an all-clear. It is still the news about a name that callers asked for.
-  const mistyped = unknown.filter(({ wasRequested }) => !wasRequested);
+  const mistyped = unknown.filter(({ wasRequested, gaps }) => !wasRequested && gaps === undefined);
   const isAllMistyped = rows.length === 0 && asked.length > 0 && mistyped.length === asked.length;
   const users = (): string => (isAllMistyped ? '' : usersSummary(rows, filter, hasOtherCondition));
   return {

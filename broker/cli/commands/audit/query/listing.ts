@@ -24,9 +24,9 @@ import { excludedRepeats, mergedRepeats } from '../../../investigation/query/mer
 import type { OpenHistory } from '../../../investigation/query/open-history.ts';
 import { lateRepeats, PeriodBounds } from '../../../investigation/query/period-bounds.ts';
 import {
+  missingNames,
   namesToCheck,
   type UnknownName,
-  unknownNames,
   unknownNamesJson,
   unknownNamesText,
 } from '../../../investigation/query/unknown-names.ts';
@@ -105,7 +105,7 @@ export class Listing implements QueryAnswer {
 
   async *#batches(): AsyncGenerator<readonly Row[]> {
     this.gaps = yield* this.#history.stream((logs) => this.#read(logs));
-    this.#unknown = await unknownNames(this.#opened, namesToCheck(this.#filter, this.found));
+    this.#unknown = await missingNames(this.#opened, namesToCheck(this.#filter, this.found));
   }
 
   async *#read(logs: readonly NamedLog[]): AsyncGenerator<readonly Row[], Question> {

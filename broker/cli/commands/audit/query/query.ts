@@ -11,6 +11,7 @@ import { requireCompleteListing } from '../../../investigation/query/gap-output.
 import { startsHint } from '../../../investigation/query/manifest-causes.ts';
 import { oneNameNote } from '../../../investigation/query/one-name.ts';
 import { HISTORY } from '../../../investigation/query/open-history.ts';
+import { withSerialsIn } from '../../../investigation/query/token-names.ts';
 import type { Output } from '../../../runner/printing.ts';
 import { commandsOf, type Input } from '../../../runner/runner.ts';
 import { listedBrokers } from '../../../shared/connection.ts';
@@ -40,7 +41,8 @@ export function addAuditQuery(audit: Command, context: CliContext): void {
     options: QUERY_OPTIONS,
     connection: HISTORY,
     prepare: checkedFilter,
-    async run(opened, { flags, command, prepared: filter }): Promise<QueryAnswer> {
+    async run(opened, { flags, command, prepared }): Promise<QueryAnswer> {
+      const filter = await withSerialsIn(opened, prepared);
       // A spreadsheet cannot show that it is only the first page.
       const isWholeCsv = flags.format === 'csv' && command.getOptionValueSource('limit') === 'default';
       async function query(selected: Filter, linkOf?: LinkOf): Promise<QueryAnswer> {

@@ -20,6 +20,7 @@ import { FILTER_OPTIONS, filterFromOptions } from '../../../investigation/query/
 import { coverageText } from '../../../investigation/query/gap-output.ts';
 import { type ManifestCauses, manifestCauses } from '../../../investigation/query/manifest-causes.ts';
 import { oneNameNote } from '../../../investigation/query/one-name.ts';
+import { withTokenSerials } from '../../../investigation/query/token-names.ts';
 import { CONTROL } from '../../../runner/connections.ts';
 import { commandsOf } from '../../../runner/runner.ts';
 import type { CliContext } from '../../../shared/context.ts';
@@ -69,7 +70,10 @@ export function addAuditTail(audit: Command, context: CliContext): void {
     connection: CONTROL,
     timeoutSeconds: 30,
     prepare: ({ command }) => filterFromOptions(command),
-    run: (client, { flags, prepared }) => startTail(context, client, prepared, flags),
+    async run(client, { flags, prepared }) {
+      const filter = await withTokenSerials({ log: brokerQueries(client), client }, prepared);
+      return await startTail(context, client, filter, flags);
+    },
     text: (tail) => tailText(tail, 'table'),
     formats: {
       json: (tail) => tailText(tail, 'jsonl'),
