@@ -46,6 +46,7 @@ it('`npm run demo:incident` detects, contains and reports a theft without other 
   }
   expect(markdown).toMatch(/Time to freeze:\*\* \d/);
   expect(markdown).toMatch(/Time to rotate:\*\* \d/);
-  // The report covers the workload's whole week, because the workload was frozen too.
-  expect(markdown).toMatch(/Affected key uses:\*\* \d+,\d{3}\b/);
+  // The workload was frozen too, so the report also has its whole week, apart from the thief's part.
+  expect(markdown).toContain('The stolen credential made 21 signatures and 200 decryptions.');
+  expect(markdown).toMatch(/Affected key uses:\*\* 221\b.*Other key uses:\*\* \d+,\d{3}\b/s);
 });

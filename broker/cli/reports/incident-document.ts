@@ -8,7 +8,9 @@ import type { Block, Document, Inline, Stat } from '../document/document.ts';
 import { formatCount, formatTime } from '../document/format.ts';
 import { harmOf } from '../investigation/impact/conclusion.ts';
 import { mustBeRotated } from '../investigation/impact/next-steps.ts';
-import { pairText, recordTables, type Table } from '../investigation/impact/tables.ts';
+import { otherUseTables, pairText, recordTables, type Table } from '../investigation/impact/tables.ts';
+import type { Compromise } from '../investigation/impact/theft.ts';
+import { apartSentences, leadingPart, OTHER_USE, scopedVerdict } from '../investigation/impact/theft-text.ts';
 import * as part from './blocks.ts';
 import { actor, cited, table, when } from './blocks.ts';
 import type { IncidentReport } from './incident.ts';
@@ -63,11 +65,13 @@ export function incidentDocument(report: IncidentReport & { detector?: string | 
     responseTime(time),
     time.to ? [' (', when(time.to), ')'] : '',
   ];
-  const { uses } = merged;
+  const { theft } = merged;
+  const { uses } = leadingPart(merged);
   const stats: Stat[] = [
     { label: 'Time to freeze', value: elapsed(timeToFreeze.ms) },
     { label: 'Time to rotate', value: elapsed(timeToRotate.ms) },
     { label: 'Affected key uses', value: impact.length > 0 ? uses : 'n/a', tone: uses ? 'bad' : undefined },
+    ...(theft === undefined ? [] : [{ label: 'Other key uses', value: theft.other.uses }]),
     { label: 'Actions taken', value: report.actions.length },
     { label: 'Still open', value: open.length, tone: open.length > 0 ? 'warning' : undefined },
   ];
@@ -86,9 +90,9 @@ export function incidentDocument(report: IncidentReport & { detector?: string | 
     Summary: [
       part.list(subjects),
       part.fields({
-        'Key uses':
-          uses &&
-          `${formatCount(report.usesBefore)} before the first sign (${formatTime(report.firstSignAt, 'second')}), ${formatCount(uses - report.usesBefore)} from then on`,
+        [theft === undefined ? 'Key uses' : 'Key uses of these subjects']:
+          merged.uses &&
+          `${formatCount(report.usesBefore)} before the first sign (${formatTime(report.firstSignAt, 'second')}), ${formatCount(merged.uses - report.usesBefore)} from then on`,
         'Times run from': [`${start.text} (`, when(start), ')'],
         'Time to freeze': measured(timeToFreeze),
         'Time to rotate': [measured(timeToRotate), rotationCaveat(report)],
@@ -97,10 +101,11 @@ export function incidentDocument(report: IncidentReport & { detector?: string | 
     'Still open': open.length > 0 ? part.list(open) : [paragraph(nothingOpen(report))],
     Impact: [
       impact.length > 0 ? paragraph(basis) : notice('warning', NO_SUBJECT),
-      verdicts(merged),
-      report.assessments.flatMap(figures),
+      verdicts(leadingPart(merged)),
+      (theft === undefined ? report.assessments : [theft.impact]).flatMap(figures),
       part.list(merged.notes.map((note) => ['Note: ', note, '.'])),
     ],
+    [OTHER_USE]: otherUseBlocks(merged),
     'Timeline and actions taken': [part.detectorNotice(report.detector ?? null), timeline(report)],
     Rotations: table(report.rotations, {
       Key: ({ key }) => code(key),
@@ -132,7 +137,7 @@ export function incidentDocument(report: IncidentReport & { detector?: string | 
 
 function headline({ impact, merged, containment }: IncidentReport): Block {
   if (impact.length === 0) return notice('warning', ['The impact is not assessed. ', containment]);
-  const names = [...new Set(merged.activity.map(({ workload }) => workload))];
+  const names = [...new Set(leadingPart(merged).activity.map(({ workload }) => workload))];
   const more = names.length > MAX_WORKLOADS ? ` and ${formatCount(names.length - MAX_WORKLOADS)} more` : '';
   const callers = [
     ' The requests came from ',
@@ -143,7 +148,8 @@ function headline({ impact, merged, containment }: IncidentReport): Block {
   return notice(isHarmed ? 'bad' : 'warning', [
     harmOf(merged),
     names.length > 0 ? callers : '',
-    [' ', containment],
+    apartSentences(merged).map((sentence) => ` ${sentence}`),
+    [' ', scopedVerdict(merged, containment)],
   ]);
 }
 
@@ -207,14 +213,21 @@ function verdicts({ keys, encryptionContexts, records, search }: Assessment): Bl
   ];
 }
 
-function recordBlocks({ title, count, shared, head, rows }: Table): Block[] {
+function otherUseBlocks(merged: Compromise): Block[] {
+  const [uses, keys] = otherUseTables(merged, Number.POSITIVE_INFINITY);
+  if (uses === undefined || keys === undefined) return [];
+  return [...tableBlocks(uses), ...recordBlocks(keys)];
+}
+
+function tableBlocks({ shared, head, rows }: Table): Block[] {
+  return [part.fields(Object.fromEntries(shared)), { type: 'table', columns: head, rows, empty: '' }];
+}
+
+function recordBlocks(listed: Table): Block[] {
+  const { title, count, rows } = listed;
   if (count === 0) return [];
   const more = count > rows.length ? advice` ${mention('audit impact')} lists them all.` : '';
-  return [
-    paragraph([`${title} (${formatCount(count)}).`, more]),
-    part.fields(Object.fromEntries(shared)),
-    { type: 'table', columns: head, rows, empty: '' },
-  ];
+  return [paragraph([`${title} (${formatCount(count)}).`, more]), ...tableBlocks(listed)];
 }
 
 function figures(report: IncidentReport['assessments'][number]): Block[] {

@@ -2,7 +2,7 @@
 
 import { textsOf } from '../../audit/history/verdict.ts';
 import { formatCount, formatTime } from '../document/format.ts';
-import { harmAndVerdict, keyUseList } from '../investigation/impact/impact-screen.ts';
+import { harmAndVerdict, keyUseList, otherUseLists } from '../investigation/impact/impact-screen.ts';
 import { type Screen, someOf, tally } from '../shared/screen.ts';
 import { detectorWarnings } from './blocks.ts';
 import type { IncidentReport } from './incident.ts';
@@ -19,6 +19,7 @@ export function incidentScreen(report: IncidentReport & { readonly detector: str
     lists: [
       { title: `Still open (${formatCount(open.length)})`, items: open, least: 2 },
       keyUseList(merged),
+      ...otherUseLists(merged),
       { title: 'Notes', items: [...detectorWarnings(report.detector), ...report.notes, ...merged.notes] },
     ],
     summary: [

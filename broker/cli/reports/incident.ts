@@ -3,10 +3,18 @@
 import { describedGap, gapText } from '../../audit/history/gap-advice.ts';
 import { History } from '../../audit/history/history.ts';
 import { distinctGaps, unreadGaps, verdictOf } from '../../audit/history/verdict.ts';
-import { advice, commandStep, distinctTexts, mention, suggest, type Text } from '../../common/advice.ts';
+import {
+  advice,
+  commandStep,
+  concat,
+  distinctTexts,
+  mention,
+  suggest,
+  type Text,
+} from '../../common/advice.ts';
 import { lastmileLine } from '../../common/command-hint.ts';
 import { findingIdIn } from '../../incident/findings/finding-id.ts';
-import { type Assessment, type LogFacts, mergeFacts } from '../../incident/impact/assessment.ts';
+import { type Assessment, mergeFacts } from '../../incident/impact/assessment.ts';
 import { KEY_FREEZE } from '../../incident/impact/freezes.ts';
 import { assessImpact } from '../../incident/impact/impact.ts';
 import { sumOf, USED } from '../../incident/impact/log-snapshot.ts';
@@ -21,8 +29,10 @@ import {
 import { checkSources } from '../../incident/impact/sources.ts';
 import { CUT_OFF, parseCutOff } from '../../state/cut-offs.ts';
 import { containmentOf } from '../investigation/impact/containment.ts';
-import { LOOKBACK_MS } from '../investigation/impact/finding-containment.ts';
 import { nextSteps } from '../investigation/impact/next-steps.ts';
+import { type AssessedQuery, type Compromise, withTheft } from '../investigation/impact/theft.ts';
+import { OTHER_STEPS, stepsApart } from '../investigation/impact/theft-text.ts';
+import { LOOKBACK_MS, shifted } from '../investigation/impact/theft-window.ts';
 import { gapAdvice } from '../investigation/query/gap-output.ts';
 import { requestsNaming, unknownReference, wordMatcher } from './incident-reference.ts';
 import * as records from './log-records.ts';
@@ -49,7 +59,6 @@ interface Rotation {
   activated?: Citation;
 }
 
-const shifted = (time: string, ms: number): string => new Date(Date.parse(time) + ms).toISOString();
 const isFreeze = ({ kind }: Change): boolean => kind.endsWith('freeze');
 const frozenName = ({ detail }: Change): string => `${detail.what} ${detail.whom}`;
 
@@ -152,7 +161,8 @@ export async function gatherIncident(logs: Logs, query: IncidentQuery, now: numb
   if (verdictOf(older, 'listing').status === 'incomplete') {
     doubts.push('older commands with this reference would be missing');
   }
-  const merged = mergeFacts(queries.flat(), EXAMPLES, { gaps, doubts });
+  const facts = queries.flatMap(({ assessed }) => assessed);
+  const merged = await theftAmong(logs, queries, mergeFacts(facts, EXAMPLES, { gaps, doubts }), now);
   const open = [
     ...impactSteps(merged, rotations, reference),
     ...closingSteps(logs, attempts, findings, subjects, reference),
@@ -169,7 +179,7 @@ export async function gatherIncident(logs: Logs, query: IncidentQuery, now: numb
     ...responseTimes(start, responses, rotations),
     ...found,
     merged,
-    assessments: queries.map((facts) => figuresOf(mergeFacts(facts, EXAMPLES))),
+    assessments: queries.map(({ assessed }) => figuresOf(mergeFacts(assessed, EXAMPLES))),
     firstSignAt,
     usesBefore,
     ...containmentOf(merged),
@@ -181,6 +191,17 @@ export async function gatherIncident(logs: Logs, query: IncidentQuery, now: numb
     emergencyUses,
     liftedFreezes: liftedFreezesOf(subjects.length > 0 ? subjects : mistaken, freezes, merged),
   };
+}
+
+/** A second query is about a claim, a key or a token, and no credential bounds the harm of those. */
+async function theftAmong(
+  logs: Logs,
+  [only, second]: readonly AssessedQuery[],
+  merged: Assessment,
+  now: number,
+): Promise<Compromise> {
+  if (only === undefined || second !== undefined) return merged;
+  return await withTheft({ logs, ...only, merged, now });
 }
 
 /** Omits a workload that got new credentials, because its unfreeze ends a recovery and clears no suspicion. */
@@ -317,12 +338,13 @@ async function assessSubjects(
 ) {
   let usesBefore = 0;
   const reports: ImpactReport[] = [];
-  const queries: (readonly LogFacts[])[] = [];
+  const queries: AssessedQuery[] = [];
   const assess = async (query: Omit<ImpactQuery, 'limit'>, ends: readonly (Citation | undefined)[]) => {
     if (query.suspects.length === 0) return;
     const until = ends.every((end) => end !== undefined) ? ends.toSorted(byTime).at(-1)?.time : undefined;
-    const assessed = await assessImpact(logs, { ...query, since, until, limit: EXAMPLES }, now);
-    queries.push(assessed);
+    const whole = { ...query, since, until, limit: EXAMPLES };
+    const assessed = await assessImpact(logs, whole, now);
+    queries.push({ query: whole, assessed });
     for (const [i, { report, affected }] of assessed.entries()) {
       reports.push(report);
       usesBefore += sumOf(
@@ -363,12 +385,13 @@ function unfreezesOf(subjects: readonly Subject[]): Map<string, string> {
   );
 }
 
-function impactSteps(merged: Assessment, rotations: Rotation[], reason: string): Text[] {
-  // Without uses, the steps omit the advice to export entries.
-  const remaining = { ...merged, uses: 0 };
+function impactSteps(merged: Compromise, rotations: Rotation[], reason: string): Text[] {
   const rotating = rotations.filter(({ state }) => state === 'under way').map(({ key }) => key);
+  // Without uses, the steps omit the advice to export entries.
+  const { first, other } = stepsApart(merged, (part) => nextSteps({ ...part, uses: 0 }, rotating, reason));
   return [
-    ...nextSteps(remaining, rotating, reason),
+    ...first,
+    ...other.map((step) => concat([`${OTHER_STEPS}: `, step])),
     ...rotating.map((key) => commandStep(`Finish the rotation of ${key}`, lastmileLine`keys rotation list`)),
   ];
 }

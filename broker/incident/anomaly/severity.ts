@@ -20,6 +20,13 @@ export function severityOf({ signal, severity }: { signal: string; severity?: un
   return /^(?:first-use|new-|unusual-hour)/.test(signal) ? 'notice' : 'alert';
 }
 
+/** True for confirmed misuse, and for an alert that is still open. */
+export function isSerious(
+  finding: Parameters<typeof severityOf>[0] & { readonly misuse?: boolean; readonly acknowledged?: boolean },
+): boolean {
+  return finding.misuse === true || (!finding.acknowledged && severityOf(finding) === 'alert');
+}
+
 /** Compares with the busiest hour of the day, because a usual run at an unusual time is only a novelty. */
 export function isLarge(baseline: Baseline, meter: Meter, count: number, time: number): boolean {
   const accepted = baseline.accepted?.[meter.index];

@@ -5,7 +5,7 @@ import type { Entry } from '../../audit/entry/entry-format.ts';
 import type { Filter } from '../../audit/query/filter.ts';
 import { type Severity, severityOf } from '../anomaly/severity.ts';
 
-const FINDING = { kind: 'log', operation: 'anomaly.finding' } as const;
+export const FINDING = { kind: 'log', operation: 'anomaly.finding' } as const;
 export const FREEZE = { kind: 'freeze', operation: 'anomaly.freeze' } as const;
 const UPDATE = { kind: 'log', operation: 'anomaly.update' } as const;
 export const EXPECT = 'Admin.ExpectFindings';

@@ -36,7 +36,6 @@ import {
   type ImpactQuery,
   type ImpactReport,
   type Listed,
-  type Window,
 } from './report.ts';
 import { type AcrossLogs, dataKeysOf, stillValid, type Unwrapped, unwrappedIn, useOf } from './results.ts';
 import { checkSources } from './sources.ts';
@@ -80,8 +79,10 @@ export async function assessImpact(
   const changes = await Promise.all(snapshots.map(freezeChanges));
   const freezes = snapshots.map((snapshot, i) => activeFreezes(snapshot, changes[i] ?? []));
   const suspects = await resolveSuspects(snapshots, changes[0] ?? [], query);
-  for (const [i, snapshot] of snapshots.entries())
-    shared.affected.set(snapshot, { since, until, ...unionOf(suspects[i]!) });
+  const within: Filter = { since, until, ...(query.except && { not: query.except }) };
+  for (const [i, snapshot] of snapshots.entries()) {
+    shared.affected.set(snapshot, { ...within, ...unionOf(suspects[i] ?? []) });
+  }
   const surveys = new Map<LogSnapshot, Survey>();
   for (const [i, snapshot] of snapshots.entries()) {
     const affected = shared.affected.get(snapshot)!;
@@ -89,7 +90,7 @@ export async function assessImpact(
     const decrypted = examine(snapshot, affected, all.uses, DECRYPTING, mostExamined(query));
     shared.unwrapped.set(snapshot, await unwrappedIn(snapshot, decrypted, shared.unwrapped.values()));
     const harmed = await harmedVersions(snapshot, suspects[i]!, all, { since, until });
-    surveys.set(snapshot, { all, harmed, ...(await callersOf(snapshot, suspects[i]!, { since, until })) });
+    surveys.set(snapshot, { all, harmed, ...(await callersOf(snapshot, suspects[i] ?? [], within)) });
   }
   const findings = [];
   for (const [i, snapshot] of snapshots.entries())
@@ -101,7 +102,7 @@ export async function assessImpact(
     [...shared.affected].map(([snapshot, affected], i) => ({
       snapshot,
       affected,
-      byAttacker: attackerRequests(suspects[i]!, { since, until }),
+      byAttacker: attackerRequests(suspects[i] ?? [], within),
     })),
     { limit: query.limit, most: mostExamined(query) },
   );
@@ -238,19 +239,19 @@ async function findingsOf(
 }
 
 /** Excludes callers that only used a compromised key, token or build, because they are victims. */
-function attackerRequests(resolved: readonly ResolvedSuspect[], window: Window): Filter {
+function attackerRequests(resolved: readonly ResolvedSuspect[], within: Filter): Filter {
   const ofCallers = resolved.filter(
     ({ suspect, held }) => held === undefined && suspect.kind !== 'generation',
   );
-  return { ...window, ...unionOf(ofCallers) };
+  return { ...within, ...unionOf(ofCallers) };
 }
 
 async function callersOf(
   snapshot: LogSnapshot,
   resolved: readonly ResolvedSuspect[],
-  window: Window,
+  within: Filter,
 ): Promise<Pick<ImpactReport, 'credentials' | 'peers'>> {
-  const theirs = attackerRequests(resolved, window);
+  const theirs = attackerRequests(resolved, within);
   const { groups } = await snapshot.count([theirs], ['credential', 'workload', 'peer']);
   const credentials = regroup(groups, (values) => values.slice(0, 2))
     .map((group) => ({ credential: group.values[0]!, workload: group.values[1]!, ...spanOf(group) }))

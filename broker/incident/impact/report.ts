@@ -1,5 +1,6 @@
 /** Defines the query of `lastmile audit impact` and its `--json` report, with all times as RFC 3339 in UTC. */
 
+import type { Filter } from '../../audit/query/filter.ts';
 import type { Restriction } from '../../audit/query/restrictions.ts';
 import type { Text } from '../../common/advice.ts';
 
@@ -46,6 +47,8 @@ export interface ImpactQuery extends Window {
   readonly split?:
     | { readonly claim: string; readonly knownGood?: ReadonlySet<string> | undefined }
     | undefined;
+  /** Entries that are not affected although they involve a suspect, such as the owner's uses of a copied credential. */
+  readonly except?: Filter | undefined;
   /** By suspect name, the time of the unfreeze that ended an incident. The default is the last one in the logs. */
   readonly unfrozenAt?: ReadonlyMap<string, string>;
   /** Maximum rows per list. It limits no count. */

@@ -65,8 +65,9 @@ export function addAuditImpact(audit: Command, context: CliContext): void {
     brief: ({ merged }) => screenText(impactScreen(merged)),
     text: ({ merged, reports }, { flags }) => reportText(merged, reports, flags.limit),
     json({ merged, reports, unknown, linked }) {
-      const facts =
-        reports.length === 1 ? { ...reports[0], search: merged.search } : { ...merged, logs: reports };
+      const { search, theft, notToldApart, earlierMisuseSince } = merged;
+      const added = { search, theft, notToldApart, earlierMisuseSince };
+      const facts = reports.length === 1 ? { ...reports[0], ...added } : { ...merged, logs: reports };
       return {
         ...containmentOf(merged),
         ...facts,
@@ -103,10 +104,8 @@ function nameOf({ kind, name }: Suspect): AskedName[] {
 }
 
 async function assess(logs: readonly NamedLog[], query: ImpactQuery) {
-  const { assessImpact } = await import('../../../incident/impact/impact.ts');
-  const { mergeFacts } = await import('../../../incident/impact/assessment.ts');
-  const assessed = await assessImpact(logs, query, Date.now());
-  const merged = mergeFacts(assessed, query.limit);
+  const { assessCompromise } = await import('../../investigation/impact/theft.ts');
+  const { assessed, merged } = await assessCompromise(logs, query, Date.now());
   async function* entryLines(): AsyncGenerator<Uint8Array> {
     for (const [i, { report, affected }] of assessed.entries()) {
       const pages = allPages(logs[i]!.log, affected, { before: report.logSize, oldestFirst: true });

@@ -15,8 +15,10 @@ import type { Block, Document, Inline, Link, Timeline } from '../../document/doc
 import { citedCaller, patternText, responseText, severityText } from '../../document/finding-text.ts';
 import { formatTime } from '../../document/format.ts';
 import { keyLink, viewLink, workloadLink } from '../../document/links.ts';
+import { windowBefore } from '../../investigation/impact/theft-window.ts';
 import { findingRepeats, findingText } from './finding-links.ts';
 import { freezeState } from './freezes.ts';
+import { credentialLink } from './impact-links.ts';
 import * as part from './parts.ts';
 import type { ViewRequest } from './view.ts';
 
@@ -86,7 +88,7 @@ export async function finding(request: ViewRequest): Promise<Document> {
   const credentials = [...new Set(cited.flatMap(({ credential }) => credential ?? []))];
   const related = credentials.map((one) => `credential ${one}`);
   const { notices, action, freezes } = await freezeState(request, 'workload', workload, related);
-  const impact = (of: object): string => viewLink('/impact', { ...of, since: period.since });
+  const impact = (of: object): string => viewLink('/impact', { ...of, since: windowBefore(firstAt) });
   const peer = [...new Set(cited.flatMap((entry) => valuesOf(entry, 'peer')))];
   const like = found.signal === 'new-network' ? { peer } : { credential: credentials };
   const repeats = await findingRepeats(request.log, found, like);
@@ -109,7 +111,7 @@ export async function finding(request: ViewRequest): Promise<Document> {
   ];
   const captions = captionsOf(found.signal);
   const actions = [
-    paragraph({ text: 'What would a compromise of this workload reach?', href: impact({ workload }) }),
+    paragraph({ text: 'If this is a theft, what did the thief do?', href: impact({ workload }) }),
     ...(credentials.length > 1 ? [paragraph(SEVERAL_CREDENTIALS)] : []),
     ...credentials
       .filter((one) => credentials.length === 1 && !freezes.some(({ subject }) => subject === one))
@@ -142,7 +144,7 @@ export async function finding(request: ViewRequest): Promise<Document> {
         blocks: part.entryTable(cited, 'No cited entry is readable.', {
           Address: ({ peer }) => peer ?? '',
           Credential: ({ credential }) =>
-            credential ? code(`${credential.slice(0, 12)}…`, impact({ credential })) : '',
+            credential ? credentialLink(credential, windowBefore(firstAt)) : '',
         }),
       },
     ],

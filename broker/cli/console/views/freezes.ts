@@ -1,19 +1,13 @@
 /** Shows whether a workload or key is frozen, with the command that changes it. */
 
 import { lastmileLine } from '../../../common/command-hint.ts';
-import { code, command, notice } from '../../document/builders.ts';
+import { command, notice } from '../../document/builders.ts';
 import type { Block, Stat } from '../../document/document.ts';
 import { formatTime } from '../../document/format.ts';
+import type { Freeze } from '../../investigation/impact/departures.ts';
+import { frozenLink } from './impact-links.ts';
 import { ifAllowed } from './parts.ts';
 import type { ViewRequest } from './view.ts';
-
-interface Freeze {
-  readonly kind: string;
-  readonly subject: string;
-  readonly reason?: string;
-  readonly by?: string;
-  readonly since?: string;
-}
 
 /** Returns the active freezes, or undefined if the role cannot read them. An auditor gets them without details. */
 export async function activeFreezes({ client }: ViewRequest): Promise<readonly Freeze[] | undefined> {
@@ -46,9 +40,10 @@ export async function freezeState(
       all === undefined || (isScoped && freezes.length === 0)
         ? { label: 'State', value: 'Unknown', note: 'Your role cannot read every freeze' }
         : { label: 'State', value, tone: freezes.length > 0 ? 'bad' : undefined },
-    notices: freezes.map(({ kind, subject, since, by, reason }) => {
+    notices: freezes.map((one) => {
+      const { kind, since, by, reason } = one;
       const state = since ? ` has been frozen since ${formatTime(since)} by ${by}: ${reason}` : ' is frozen.';
-      return notice('bad', [`The ${kind} `, code(subject), state]);
+      return notice('bad', [`The ${kind} `, frozenLink(one), state]);
     }),
     action: isFrozen ? command('Lift the freeze', lift) : command(`Freeze the ${kind}`, freeze),
     freezes,

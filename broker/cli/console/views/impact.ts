@@ -6,18 +6,26 @@ import { REJECTED } from '../../../audit/query/rejections.ts';
 import { Advice, asCommandStep, type Text } from '../../../common/advice.ts';
 import { lastmileLine, withOptions } from '../../../common/command-hint.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
-import { type Assessment, mergeFacts, supportedBy } from '../../../incident/impact/assessment.ts';
-import { assessImpact } from '../../../incident/impact/impact.ts';
+import { type Assessment, supportedBy } from '../../../incident/impact/assessment.ts';
 import { DECRYPTING, OUTCOME_UNKNOWN, RELEASED, USED } from '../../../incident/impact/log-snapshot.ts';
-import { code, command, fields, notice, paragraph } from '../../document/builders.ts';
-import type { Block, Document, Inline, Section, Stat } from '../../document/document.ts';
+import { code, command, fields, joined, notice, paragraph } from '../../document/builders.ts';
+import type { Block, Document, Inline, Link, Section, Stat } from '../../document/document.ts';
 import { formatPeriod, formatTime } from '../../document/format.ts';
 import { searchLink, viewLink, workloadLink } from '../../document/links.ts';
+import { messageText } from '../../document/message.ts';
 import { conclusionOf } from '../../investigation/impact/conclusion.ts';
 import { containmentOf } from '../../investigation/impact/containment.ts';
-import { nextSteps } from '../../investigation/impact/next-steps.ts';
 import { suspectNamed } from '../../investigation/impact/selectors.ts';
-import { recordTables, type Table, tablesOf } from '../../investigation/impact/tables.ts';
+import {
+  otherUseTables,
+  recordTables,
+  type Table,
+  tablesOf,
+  widerTables,
+} from '../../investigation/impact/tables.ts';
+import { affectedIn, assessCompromise, type Compromise } from '../../investigation/impact/theft.ts';
+import { leadingPart, OTHER_STEPS, stepsApart } from '../../investigation/impact/theft-text.ts';
+import { TokenNames } from '../../investigation/query/token-names.ts';
 import { type IMPACT_KINDS, impactChoice, impactForm } from './forms.ts';
 import * as part from './parts.ts';
 import { linkedPeopleNotices } from './people.ts';
@@ -32,47 +40,98 @@ export async function impact(request: ViewRequest): Promise<Document> {
   const subtitle = 'Learn what a compromise reaches, and what to do';
   if (text === '') return { title: 'Impact', subtitle, gaps: [], sections: [chooser] };
   const { suspect, claims, selector } = selectionOf(kind, text);
+  // A theft may have several credentials.
+  const credentials = kind === 'credential' ? params.getAll(kind) : [];
+  const names = [...new Set([text, ...credentials.filter(Boolean)])];
+  const suspects = [suspect, ...names.slice(1).map((name) => suspectNamed('credential', name))];
   // The log always ends a moment before now, which would count as a gap.
   const until = params.get('until') ? period.until : undefined;
-  const query = { suspects: [suspect], claims, since: period.since, until, limit: LIMIT };
+  const query = { suspects, claims, since: period.since, until, limit: LIMIT };
   const logs = logsOf(log);
-  const assessed = await assessImpact(logs, query, Date.now());
-  const merged = mergeFacts(assessed, LIMIT);
-  const anyOf = [...new Map(assessed.map((one) => [JSON.stringify(one.affected), one.affected])).values()];
-  const affected = anyOf.length > 1 ? { anyOf } : anyOf[0]!;
+  const { assessed, merged } = await assessCompromise(logs, query, Date.now());
+  const { theft, earlierMisuseSince } = merged;
+  const leading = leadingPart(merged);
   const end = Math.max(
     Date.parse(period.until),
     ...assessed.map(({ report }) => Date.parse(report.endsAt ?? period.since) + 1),
   );
-  const within = { allOf: [affected], since: period.since, until: until ?? new Date(end).toISOString() };
-  const steps = nextSteps(merged);
-  const options = { ...selector, since: period.since, until };
+  const window = { since: period.since, until: until ?? new Date(end).toISOString() };
+  const within = { allOf: [theft?.filter ?? affectedIn(assessed)], ...window };
+  const { first, other } = stepsApart(merged);
+  const options = { ...selector, ...(names.length > 1 && { [kind]: names }), since: period.since, until };
   const line = withOptions(lastmileLine`audit impact --entries affected.jsonl`, options);
   const actions = [
-    ...steps.map(stepBlock),
+    ...first.map(stepBlock),
     command('Print the full report, and save the affected entries', line),
   ];
-  const all = {
-    text: 'Assess the whole log',
-    href: viewLink('/impact', { [kind]: text, since: '1970-01-01' }),
-  };
+  const from = (since: string, label: string): Link => ({
+    text: label,
+    href: viewLink('/impact', { [kind]: names, since }),
+  });
   const when = until ? `from ${formatPeriod(period)}` : `since ${formatTime(period.since)}`;
+  const conclusion = [
+    conclusionOf(merged, conclusionLinks(leading, within)),
+    earlierMisuseSince === undefined ? '' : [' ', from(earlierMisuseSince, 'Include the earlier misuse')],
+  ];
+  const stats: Block = { type: 'stats', stats: [...statsOf(leading, within), ...otherStats(merged, window)] };
+  const origin = logs[0]?.origin ?? '';
   const sections: Section[] = [
-    { blocks: [notice(toneOf(merged, steps), conclusionOf(merged, conclusionLinks(merged, within)))] },
+    {
+      blocks: [
+        notice(toneOf(merged, [...first, ...other]), conclusion),
+        ...stolenBlocks(merged, period.since),
+      ],
+    },
+    { blocks: [stats] },
     { blocks: kind === 'workload' ? await linkedPeopleNotices(request, text) : [] },
     { title: 'What to do', blocks: actions },
-    { blocks: [{ type: 'stats', stats: statsOf(merged, within) }] },
-    ...reachOf(merged, logs[0]!.origin),
-    callersOf(merged, within),
-    { title: 'Notes', blocks: merged.notes.map(paragraph) },
+    ...reachOf(leading, origin),
+    callersOf(leading, within),
+    ...otherUseTables(windowed(merged, window), LIMIT).map((one) => sectionOf(one, origin)),
+    { title: OTHER_STEPS, blocks: other.map((step, i) => stepBlock(step, first.length + i)) },
+    ...widerReach(merged, origin),
+    { title: 'Notes', blocks: merged.notes.map((note) => paragraph(messageText(note))) },
     chooser,
   ];
+  const tokens = kind === 'token' ? await TokenNames.read(request) : undefined;
+  const subject = [`If the ${kind} `, joined(names.map((name) => code(tokens?.nameOf(name) ?? name)))];
   return {
     title: 'Impact',
-    subtitle: [`If the ${kind} `, code(text), ` is compromised ${when}. `, all],
+    subtitle: [subject, ` is compromised ${when}. `, from('1970-01-01', 'Assess the whole log')],
     gaps: merged.gaps,
     sections: sections.filter(({ blocks }) => blocks.length > 0),
   };
+}
+
+/** Gives the links of the other use an end, which a search needs. */
+function windowed(merged: Compromise, window: Filter): Compromise {
+  const { theft } = merged;
+  if (theft === undefined) return merged;
+  const other = { ...theft.other, filter: { ...theft.other.filter, ...window } };
+  return { ...merged, theft: { ...theft, other } };
+}
+
+function stolenBlocks({ theft }: Compromise, since: string): Block[] {
+  if (theft === undefined || theft.basis === 'selected') return [];
+  const links = theft.credentials.map((credential) =>
+    code(credential, viewLink('/impact', { credential, since })),
+  );
+  return [fields([[theft.basis === 'stolen' ? 'Stolen' : 'Suspect', joined(links)]])];
+}
+
+function otherStats({ theft }: Compromise, window: Filter): Stat[] {
+  if (theft === undefined) return [];
+  const { uses, filter } = theft.other;
+  return [
+    { label: 'Other use', value: uses, note: 'of the workload', href: searchLink({ ...filter, ...window }) },
+  ];
+}
+
+/** Shows what may still work because of the other use. */
+function widerReach(merged: Compromise, origin: string): Section[] {
+  const tables = widerTables(merged, LIMIT);
+  const lasting = ['logins', 'certificates', 'sshCertificates', 'jwts'].flatMap((name) => tables[name] ?? []);
+  return lasting.map((one) => sectionOf(one, origin));
 }
 
 function toneOf(assessment: Assessment, steps: readonly Text[]): 'bad' | 'warning' | 'good' {
@@ -103,7 +162,9 @@ function selectionOf(kind: (typeof IMPACT_KINDS)[number], text: string) {
 function stepBlock(text: Text, i: number): Block {
   const step = asCommandStep(text);
   const number = `${i + 1}. `;
-  return step === undefined ? paragraph([number, text]) : command([number, step.purpose], step.command);
+  return step === undefined
+    ? paragraph([number, messageText(text)])
+    : command([number, step.purpose], step.command);
 }
 
 function hrefOf(within: Filter, { allOf = [], ...filter }: Filter): string {
@@ -152,18 +213,19 @@ function citedIn(log: string, cell: Inline): Inline {
   return 'leaf' in cell ? { leaf: cell.leaf, log: cell.log ?? log } : cell.map((one) => citedIn(log, one));
 }
 
+function sectionOf({ title, count, shared, head, rows }: Table, origin: string): Section {
+  const columns = Object.fromEntries(
+    head.map((name, i) => [name, (row: Table['rows'][number]) => citedIn(origin, row[i] ?? '')]),
+  );
+  const common = shared.length > 0 ? [fields(shared)] : [];
+  return {
+    title,
+    blocks: rows.length > 0 ? [...common, ...part.table(rows, '', columns, count)] : [],
+  };
+}
+
 function reachOf(report: Assessment, origin: string): Section[] {
   const tables = tablesOf(report, LIMIT);
-  const sectionOf = ({ title, count, shared, head, rows }: Table): Section => {
-    const columns = Object.fromEntries(
-      head.map((name, i) => [name, (row: Table['rows'][number]) => citedIn(origin, row[i]!)]),
-    );
-    const common = shared.length > 0 ? [fields(shared)] : [];
-    return {
-      title,
-      blocks: rows.length > 0 ? [...common, ...part.table(rows, '', columns, count)] : [],
-    };
-  };
   const users = { ...tables.users, title: 'Users of the affected keys' };
   const { keys, disclosed, claimed, dataKeys, certificates, sshCertificates, jwts } = tables;
   // Logins administer and use no key, so only the table of callers shows what they did.
@@ -180,7 +242,7 @@ function reachOf(report: Assessment, origin: string): Section[] {
     sshCertificates,
     jwts,
     users,
-  ].map(sectionOf);
+  ].map((one) => sectionOf(one, origin));
 }
 
 function callersOf(report: Assessment, within: Filter): Section {

@@ -1,16 +1,24 @@
 /** The Overview: activity in the period, and the current alarms, findings, tokens and rotations. */
 
+import { logsOf } from '../../../audit/query/multi-log.ts';
+import type { LogQueries } from '../../../audit/query/queries.ts';
 import { lastmileLine } from '../../../common/command-hint.ts';
+import { formatFindingId } from '../../../incident/findings/finding-id.ts';
 import type { ListFindingsResponse__Output } from '../../../proto/gen/lastmile/v1/ListFindingsResponse.ts';
 import { activity } from '../../document/activity.ts';
 import { command, notice, paragraph } from '../../document/builders.ts';
 import type { Block, Document, Inline, Stat, Tone } from '../../document/document.ts';
 import { formatCount, formatPeriod, formatTime } from '../../document/format.ts';
 import { keyLink, searchLink, workloadLink } from '../../document/links.ts';
+import { messageText } from '../../document/message.ts';
+import { confirmedFindings } from '../../investigation/impact/logged-findings.ts';
+import { usedUpLimits, usedUpText } from '../../reports/used-up-limits.ts';
+import { someOf } from '../../shared/screen.ts';
 import { accessNews } from './access-news.ts';
 import { alarmBlocks } from './alarms.ts';
 import { findingTable, markersOf } from './findings.ts';
 import { headline } from './headline.ts';
+import type { Finding } from './misuse.ts';
 import * as part from './parts.ts';
 import { panel, type ViewRequest } from './view.ts';
 
@@ -22,10 +30,10 @@ const MAX_FINDINGS = 3;
 export async function overview(request: ViewRequest): Promise<Document> {
   const { client, log, period } = request;
   let detector: ListFindingsResponse__Output | undefined;
-  let history: ListFindingsResponse__Output['findings'] = [];
+  let history: readonly Finding[] = [];
   const totals = await activity(log, {}, period);
   const allowed = part.usesOf(totals);
-  const [workloads, keys, findings, tokens, rotations, alarms, news] = await Promise.all([
+  const [workloads, keys, findings, tokens, rotations, alarms, news, limits] = await Promise.all([
     part.usageBy(log, allowed, 'workload'),
     part.usageBy(log, { ...allowed, allOf: [...(allowed.allOf ?? []), { not: { key: '' } }] }, 'key'),
     panel(async () => {
@@ -40,7 +48,12 @@ export async function overview(request: ViewRequest): Promise<Document> {
     panel(() => rotationBlocks(request)),
     panel(() => alarmBlocks(request)),
     panel(() => accessNews(request)),
+    limitBlocks(request),
   ]);
+  const isWhole = detector?.problems.length === 0;
+  const worst = await panel(async () =>
+    headline(request, isWhole ? history : await withConfirmed(log, history)),
+  );
   const share = PERCENT.format(totals.denials / Math.max(1, totals.uses + totals.denials + totals.rejected));
   const [uses, denials, ...rejections] = part.activityStats(totals);
   const stats: Stat[] = [
@@ -59,8 +72,8 @@ export async function overview(request: ViewRequest): Promise<Document> {
     subtitle: formatPeriod(period),
     gaps: [...totals.gaps, ...(detector?.problems ?? [])],
     sections: [
-      { blocks: [...(await panel(() => headline(request, history))), ...news, { type: 'stats', stats }] },
-      { title: 'Alarms', blocks: alarms },
+      { blocks: [...worst, ...limits.notices, ...news, { type: 'stats', stats }] },
+      { title: 'Alarms', blocks: [...alarms, ...limits.caveats] },
       { title: 'Uses and denials', blocks: [{ ...totals.timeline, markers, markerName: 'Open findings' }] },
       { title: 'Open findings', blocks: findings },
       { title: 'Busiest workloads', half: true, blocks: [busiest(workloads, workloadLink)] },
@@ -69,6 +82,31 @@ export async function overview(request: ViewRequest): Promise<Document> {
       { title: 'Rotations under way', half: true, blocks: rotations },
     ],
   };
+}
+
+/** The detector's list may be cut short or unreadable, and the log has every finding that was acknowledged as misuse. */
+async function withConfirmed(log: LogQueries, listed: readonly Finding[]): Promise<Finding[]> {
+  const logged = (await confirmedFindings(logsOf(log))).map((one) => ({
+    ...one,
+    id: formatFindingId(one.id, one.source.origin || undefined),
+  }));
+  const known = new Set(listed.map(({ id }) => id));
+  return [...listed, ...logged.filter(({ id }) => !known.has(id))];
+}
+
+/** A lifetime budget may be meant to be used up, and has an alarm if it is watched. */
+async function limitBlocks({ client }: ViewRequest): Promise<{ notices: Block[]; caveats: Block[] }> {
+  const { limits, unknown } = await usedUpLimits(client);
+  const refusing = limits.filter(({ resetsAt }) => resetsAt !== '');
+  // One limit that many callers have used up must not hide another.
+  const byLimit = [...Map.groupBy(refusing, ({ limit }) => limit).values()];
+  const notices = byLimit.slice(0, TOP).flatMap(([first, ...others]) => {
+    const more = others.length > 0 ? `, and for ${formatCount(others.length)} more` : '';
+    return first === undefined ? [] : notice('warning', ['The limit ', usedUpText(first), `${more}.`]);
+  });
+  const rest = byLimit.slice(TOP).map(([first]) => first?.limit ?? '');
+  if (rest.length > 0) notices.push(notice('warning', `More limits are used up: ${someOf(rest, TOP)}.`));
+  return { notices, caveats: unknown === '' ? [] : [paragraph(`Other limits may be used up: ${unknown}.`)] };
 }
 
 /** Zero looks good only if the detector is running and its answer is complete. */
@@ -106,7 +144,7 @@ async function tokenBlocks({ client, period }: ViewRequest): Promise<Block[]> {
   const problems = tokens.flatMap(({ name, advice, unusableKeys }) =>
     [advice, ...unusableKeys.map((key) => `cannot use ${key}`)]
       .filter((text) => text !== '')
-      .map((text) => notice('warning', `${name}: ${text}`)),
+      .map((text) => notice('warning', messageText(`${name}: ${text}`))),
   );
   blocks.push(...problems.slice(0, TOP));
   if (problems.length > 0 || tokens.some(({ state }) => state !== 'ready'))
@@ -121,7 +159,9 @@ async function rotationBlocks({ client }: ViewRequest): Promise<Block[]> {
     'Next step': ({ step }) => step,
     Due: ({ paused, problem, awaited, dueAt }) => {
       if (paused) return { text: 'paused', tone: 'warning' };
-      return problem ? [{ text: 'blocked', tone: 'bad' }, ` ${problem}`] : awaited || formatTime(dueAt);
+      return problem
+        ? [{ text: 'blocked', tone: 'bad' }, ' ', messageText(problem)]
+        : awaited || formatTime(dueAt);
     },
   });
   for (const { key } of rotations.filter(({ paused }) => paused).slice(0, TOP))

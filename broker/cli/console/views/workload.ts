@@ -16,6 +16,7 @@ import { evidenceFields } from './entry.ts';
 import { findingTable, markersOf } from './findings.ts';
 import { lookupForm } from './forms.ts';
 import { activeFreezes, freezeState } from './freezes.ts';
+import { theftBlocks } from './impact-links.ts';
 import * as part from './parts.ts';
 import { linkedPeopleNotices } from './people.ts';
 import type { ViewRequest } from './view.ts';
@@ -39,6 +40,7 @@ export async function workload(request: ViewRequest): Promise<Document> {
   const { subjects } = identity;
   const { stat, notices, action } = await freezeState(request, 'workload', id, subjects, totals.scoped);
   const findings = found?.findings ?? [];
+  const theft = await theftBlocks(request, id);
   const impact = { text: 'What would its compromise reach?', href: viewLink('/impact', own) };
   const tail = command('Follow its requests', lastmileLine`audit tail --workload ${id}`);
   const person = totals.scoped
@@ -54,7 +56,14 @@ export async function workload(request: ViewRequest): Promise<Document> {
     subtitle: [code(id), `, ${formatPeriod(period)}`],
     gaps: [...totals.gaps, ...(found?.problems ?? ['your role cannot list findings'])],
     sections: [
-      { blocks: [...notices, ...linked, { type: 'stats', stats: [...part.activityStats(totals), stat] }] },
+      {
+        blocks: [
+          ...notices,
+          ...theft,
+          ...linked,
+          { type: 'stats', stats: [...part.activityStats(totals), stat] },
+        ],
+      },
       ...(findings.length > 0 ? [{ title: 'Open findings', blocks: await findingTable(log, findings) }] : []),
       { title: 'Uses and denials', blocks: [{ ...totals.timeline, markers: markersOf(findings) }] },
       { title: 'Keys', blocks: part.usageTable(keys, 'Key', keyLink, 'It requested no key in this period.') },

@@ -5,25 +5,38 @@ import { type Assessment, supportedBy } from '../../../incident/impact/assessmen
 import type { Inline } from '../../document/document.ts';
 import { formatCount } from '../../document/format.ts';
 import { containmentOf, validIn } from './containment.ts';
-import { changesIn, mustBeWithdrawn, nextSteps } from './next-steps.ts';
+import { changesIn, mustBeWithdrawn } from './next-steps.ts';
 import { recordClauses } from './record-harm.ts';
+import type { Compromise } from './theft.ts';
+import { apartSentences, scopedVerdict, stepsApart, theftSentence } from './theft-text.ts';
 
 /** States the harm, the number of remaining steps, and whether the harm is contained. */
-export function conclusionOf(assessment: Assessment, hrefs: readonly string[] = []): Inline {
-  const { activity, keys, logins, suspects, unenforced } = assessment;
-  const steps = nextSteps(assessment).length;
+export function conclusionOf(compromise: Compromise, hrefs: readonly string[] = []): Inline {
+  const { activity, keys, logins, suspects, unenforced } = compromise;
+  const { first, other } = stepsApart(compromise);
+  const steps = first.length + other.length;
   const isAffected =
     activity.length + keys.length + logins.length + unenforced.length > 0 ||
     suspects.some(({ recovery }) => recovery);
   return [
-    harmOf(assessment, hrefs),
+    harmOf(compromise, hrefs),
+    apartSentences(compromise).map((sentence) => ` ${sentence}`),
     steps > 0 ? ` ${formatCount(steps)} ${steps === 1 ? 'step remains' : 'steps remain'}.` : '',
-    isAffected ? [' ', containmentOf(assessment).containment] : '',
+    isAffected ? [' ', scopedVerdict(compromise, containmentOf(compromise).containment)] : '',
   ];
 }
 
+/** States the harm that the thief did or, if the thief is not told apart, that of every affected use. */
+export function harmOf(compromise: Compromise, hrefs: readonly string[] = []): Inline {
+  const { theft } = compromise;
+  if (theft === undefined) return figuresOf(compromise, hrefs);
+  // "No key use is affected" would clear the other use too.
+  if (theft.impact.uses === 0) return theftSentence(theft);
+  return [theftSentence(theft), ' ', figuresOf(theft.impact, hrefs)];
+}
+
 /** @param hrefs the links of the key uses, the data keys, the valid certificates and JWTs, and the changes */
-export function harmOf(assessment: Assessment, hrefs: readonly string[] = []): Inline {
+function figuresOf(assessment: Assessment, hrefs: readonly string[]): Inline {
   const { search, uses, keys, dataKeys, decrypted, encryptionContexts } = assessment;
   const isPartial = search.extent === 'incomplete';
   const clauses: readonly (readonly [count: number, one: string, many: string, rest: string])[] = [

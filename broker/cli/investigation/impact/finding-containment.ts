@@ -1,18 +1,21 @@
 /** Assesses the subjects of findings, so that a summary shows the verdict of `audit impact`. */
 
-import type { NamedLog } from '../../../audit/query/multi-log.ts';
+import { mergedLog, type NamedLog } from '../../../audit/query/multi-log.ts';
+import { allEntries } from '../../../audit/query/queries.ts';
 import { advice, concat, mention, type Text } from '../../../common/advice.ts';
+import type { CommandOptions } from '../../../common/command-hint.ts';
 import { WRONG_NETWORK } from '../../../incident/anomaly/signals.ts';
 import { mergeFacts } from '../../../incident/impact/assessment.ts';
+import { frozenNameIn } from '../../../incident/impact/freezes.ts';
 import { assessImpact } from '../../../incident/impact/impact.ts';
 import type { Suspect } from '../../../incident/impact/report.ts';
 import { type Containment, containmentOf } from './containment.ts';
 import { containmentOfDeniedCopy } from './denied-copy.ts';
+import { containmentOfStolen } from './theft.ts';
+import { windowBefore } from './theft-window.ts';
 
-/** A sign shows when misuse was noticed, not when it began. An assessment starts this long before the first. */
-export const LOOKBACK_MS: number = 7 * 86_400_000;
-/** Each assessment searches the logs several times. */
-const MAX_ASSESSED = 10;
+/** Each assessment searches the logs several times. Misuse that is closed and contained does not count. */
+const MAX_UNFINISHED = 10;
 
 export interface Sign {
   readonly subject: Pick<Suspect, 'kind' | 'name'>;
@@ -20,6 +23,8 @@ export interface Sign {
   /** The entries that the finding cites. */
   readonly leaves: readonly number[];
   readonly firstAt: string;
+  /** True if it was acknowledged as misuse. */
+  readonly misuse?: boolean;
 }
 
 export interface SubjectContainment extends Containment, Pick<Suspect, 'kind' | 'name'> {
@@ -29,12 +34,18 @@ export interface SubjectContainment extends Containment, Pick<Suspect, 'kind' | 
   readonly gaps: readonly Text[];
   /** Set if the verdict is about a credential that was denied in a wrong network, and not about the workload's uses. */
   readonly isDeniedCopy?: true;
+  /** Set if the verdict is that of `audit impact` for these stolen credentials, and not for the whole workload. */
+  readonly credentials?: readonly string[];
 }
+
+type Signs = readonly [Sign, ...Sign[]];
+type Narrowed = Containment & Pick<SubjectContainment, 'isDeniedCopy' | 'credentials'>;
 
 const NOT_ASSESSED: Containment = {
   verdict: 'unknown',
-  containment: advice`Only ${String(MAX_ASSESSED)} subjects were assessed: run ${mention('audit impact')} for this one.`,
+  containment: advice`Only ${String(MAX_UNFINISHED)} subjects were assessed: run ${mention('audit impact')} for this one.`,
 };
+const NO_OTHER_CREDENTIAL = 'This assumes that the thief has no other credential of the workload.';
 
 /** Returns one verdict for each subject, as of `now`. */
 export async function containmentOfSigns(
@@ -43,34 +54,71 @@ export async function containmentOfSigns(
   now: number,
 ): Promise<SubjectContainment[]> {
   const verdicts: SubjectContainment[] = [];
+  let unfinished = 0;
   for (const own of Map.groupBy(signs, ({ subject }) => `${subject.kind} ${subject.name}`).values()) {
-    const { subject, firstAt } = own.reduce((first, one) => (one.firstAt < first.firstAt ? one : first));
-    const since = new Date(Date.parse(firstAt) - LOOKBACK_MS).toISOString();
-    if (verdicts.length >= MAX_ASSESSED) {
-      verdicts.push({ ...subject, since, ...NOT_ASSESSED, gaps: [] });
+    const [first, ...later] = own.toSorted((one, other) => one.firstAt.localeCompare(other.firstAt));
+    if (first === undefined) continue;
+    if (unfinished >= MAX_UNFINISHED) {
+      verdicts.push({ ...first.subject, since: windowBefore(first.firstAt), ...NOT_ASSESSED, gaps: [] });
       continue;
     }
-    const assessed = await assessImpact(logs, { suspects: [subject], since, limit: 1 }, now);
-    const merged = mergeFacts(assessed, 1);
-    const verdict = await narrowed(logs, own, containmentOf(merged), { since, now });
-    verdicts.push({ ...subject, since, ...verdict, gaps: merged.gaps });
+    const one = await containmentOfSubject(logs, await currentSigns(logs, [first, ...later], now), now);
+    if (one.verdict !== 'contained' || !own.every(({ misuse }) => misuse)) unfinished++;
+    verdicts.push(one);
   }
   return verdicts;
 }
 
-/** Returns `ofSubject`, which assumes that every use was the attacker's, unless the signs show only denied requests. */
-async function narrowed(
+async function containmentOfSubject(
   logs: readonly NamedLog[],
-  signs: readonly Sign[],
-  ofSubject: Containment,
-  { since, now }: { readonly since: string; readonly now: number },
-): Promise<Containment & Pick<SubjectContainment, 'isDeniedCopy'>> {
+  signs: Signs,
+  now: number,
+): Promise<SubjectContainment> {
+  const [{ subject }] = signs;
+  const since = windowBefore(signs[0].firstAt);
+  const merged = mergeFacts(await assessImpact(logs, { suspects: [subject], since, limit: 1 }, now), 1);
+  const ofSubject = containmentOf(merged);
+  const verdict = ofSubject.verdict === 'not-contained' ? await narrowed(logs, signs, now) : undefined;
+  return { ...subject, since, ...(verdict ?? ofSubject), gaps: merged.gaps };
+}
+
+/** Omits each earlier incident that an unfreeze ended and that is contained, so that the owner's uses since do not count. */
+async function currentSigns(logs: readonly NamedLog[], signs: Signs, now: number): Promise<Signs> {
   const [first] = signs;
-  if (first === undefined || ofSubject.verdict !== 'not-contained') return ofSubject;
-  if (signs.some(({ signal }) => signal !== WRONG_NETWORK)) return ofSubject;
-  const copy = { workload: first.subject.name, leaves: signs.flatMap(({ leaves }) => leaves), since };
-  const ofCopy = await containmentOfDeniedCopy(logs, copy, now);
-  return ofCopy === undefined ? ofSubject : { ...ofCopy, isDeniedCopy: true };
+  const { subject, firstAt: since } = first;
+  const until = signs.at(-1)?.firstAt;
+  if (!first.misuse || until === since) return signs;
+  const unfreezes = { kind: 'unfreeze', decision: 'allow', performed: 'yes', since, until };
+  for await (const { entry } of allEntries(mergedLog(logs), unfreezes, { oldestFirst: true })) {
+    if (frozenNameIn(entry) !== `${subject.kind} ${subject.name}`) continue;
+    const [next, ...later] = signs.filter(({ firstAt }) => firstAt > entry.time);
+    if (next === undefined || signs.some(({ firstAt, misuse }) => firstAt <= entry.time && !misuse)) break;
+    const unfrozenAt = new Map([[subject.name, entry.time]]);
+    const query = { suspects: [subject], since: windowBefore(since), unfrozenAt, limit: 1 };
+    const { verdict } = containmentOf(mergeFacts(await assessImpact(logs, query, now), 1));
+    if (verdict === 'contained') return await currentSigns(logs, [next, ...later], now);
+  }
+  return signs;
+}
+
+/** A subject's verdict assumes that every use was the attacker's. Returns another if the case is known to be smaller. */
+async function narrowed(logs: readonly NamedLog[], signs: Signs, now: number): Promise<Narrowed | undefined> {
+  const [{ subject }] = signs;
+  const since = windowBefore(signs[0].firstAt);
+  if (signs.every(({ signal }) => signal === WRONG_NETWORK)) {
+    const copy = { workload: subject.name, leaves: signs.flatMap(({ leaves }) => leaves), since };
+    const ofCopy = await containmentOfDeniedCopy(logs, copy, now);
+    return ofCopy && { ...ofCopy, isDeniedCopy: true };
+  }
+  if (subject.kind !== 'workload' || !signs.every(({ misuse }) => misuse)) return undefined;
+  const ofStolen = await containmentOfStolen(logs, subject.name, since, now);
+  if (ofStolen?.verdict !== 'contained') return ofStolen;
+  return { ...ofStolen, containment: concat([ofStolen.containment, NO_OTHER_CREDENTIAL], ' ') };
+}
+
+/** Returns the options of `audit impact`, and the parameters of the Impact view, that give this verdict. */
+export function selectorOf({ kind, name, since, credentials }: SubjectContainment): CommandOptions {
+  return credentials === undefined ? { [kind]: name, since } : { credential: credentials, since };
 }
 
 /** Returns the verdict's sentences, with the caveat that `audit impact` prints above them. */

@@ -1,21 +1,30 @@
 /** Summarizes an impact assessment for one screen. The incident report shares its conclusion and its key uses. */
 
 import type { Text } from '../../../common/advice.ts';
-import type { Assessment } from '../../../incident/impact/assessment.ts';
 import type { Activity, Outcome } from '../../../incident/impact/report.ts';
 import { textOf } from '../../document/builders.ts';
 import { formatCount, formatTime } from '../../document/format.ts';
 import { type Screen, type ScreenList, someOf, tally } from '../../shared/screen.ts';
 import { harmOf } from './conclusion.ts';
 import { containmentOf } from './containment.ts';
-import { changesIn, nextSteps } from './next-steps.ts';
+import { changesIn } from './next-steps.ts';
 import { furtherDataKeys, suspectNames } from './report-text.ts';
+import type { Compromise } from './theft.ts';
+import {
+  apartSentences,
+  leadingPart,
+  OTHER_STEPS,
+  OTHER_USE,
+  scopedVerdict,
+  stepsApart,
+} from './theft-text.ts';
 
 const OUTCOME_NOTES: Partial<Record<Outcome, string>> = { unknown: ', outcome unknown', failed: ', failed' };
 
-export function impactScreen(assessment: Assessment): Screen {
-  const { gaps, since, until, activity, suspects, peers, split, notes } = assessment;
-  const steps = nextSteps(assessment);
+export function impactScreen(assessment: Compromise): Screen {
+  const { gaps, since, until, suspects, split, notes } = assessment;
+  const { activity, peers } = leadingPart(assessment);
+  const { first: steps, other } = stepsApart(assessment);
   const start = since === undefined ? "the log's beginning" : formatTime(since);
   const end = until === undefined ? "the log's end" : formatTime(until);
   const callers = activity.map(({ workload }) => workload);
@@ -28,10 +37,13 @@ export function impactScreen(assessment: Assessment): Screen {
     lists: [
       keyUseList(assessment),
       { title: `Remaining steps (${formatCount(steps.length)})`, items: steps, least: 2 },
+      ...otherUseLists(assessment),
+      { title: `${OTHER_STEPS} (${formatCount(other.length)})`, items: other },
       { title: 'Notes', items: notes },
     ],
     summary: [
       ['Compromised', someOf(suspectNames(assessment), 2)],
+      ['Credentials', stolenText(assessment)],
       ['Window', `${start} to ${end}`],
       ['Keys were used', spanOf(activity.filter(isKeyUse))],
       ['Callers', hasOtherCallers ? someOf(callers, 2) : ''],
@@ -45,28 +57,38 @@ export function impactScreen(assessment: Assessment): Screen {
 }
 
 /** "No key use is affected" reassures, so any verdict but "contained" comes before it. */
-export function harmAndVerdict(assessment: Assessment): Text[] {
+export function harmAndVerdict(assessment: Compromise): Text[] {
   const { verdict, containment } = containmentOf(assessment);
-  const further = furtherDataKeys(assessment).join(', ');
-  const dataKeys = further && `Data keys handed out: ${formatCount(assessment.dataKeys.count)}, ${further}.`;
-  const harm = [textOf(harmOf(assessment)), dataKeys];
-  if (assessment.uses === 0 && verdict !== 'contained') return [containment, ...harm];
-  return [...harm, containment];
+  const leading = leadingPart(assessment);
+  const further = furtherDataKeys(leading).join(', ');
+  const dataKeys = further && `Data keys handed out: ${formatCount(leading.dataKeys.count)}, ${further}.`;
+  const harm = [textOf(harmOf(assessment)), dataKeys, apartSentences(assessment).join(' ')];
+  const scoped = scopedVerdict(assessment, containment);
+  if (leading.uses === 0 && verdict !== 'contained') return [scoped, ...harm];
+  return [...harm, scoped];
 }
 
-export function keyUseList({ activity }: Assessment): ScreenList {
+export function keyUseList(assessment: Compromise): ScreenList {
   const items = tally(
-    activity.filter(isKeyUse),
+    leadingPart(assessment).activity.filter(isKeyUse),
     (row) => requestOf(row) + (OUTCOME_NOTES[row.outcome] ?? ''),
   );
   return { title: 'Affected key uses', items, least: 3 };
+}
+
+export function otherUseLists({ theft }: Compromise): ScreenList[] {
+  return theft === undefined ? [] : [{ title: OTHER_USE, items: tally(theft.other.rows, requestOf) }];
+}
+
+function stolenText({ theft }: Compromise): string {
+  return theft === undefined || theft.basis === 'selected' ? '' : someOf(theft.credentials, 2);
 }
 
 function isKeyUse({ kind, outcome }: Activity): boolean {
   return kind === 'key-use' && outcome !== 'refused';
 }
 
-function requestOf({ operation, key }: Activity): string {
+function requestOf({ operation, key }: Pick<Activity, 'operation' | 'key'>): string {
   return key === '' ? operation : `${operation} with ${key}`;
 }
 

@@ -7,8 +7,10 @@ import { plainText, textOf } from '../../document/builders.ts';
 import { formatCount as number } from '../../document/format.ts';
 import { fittedTable, list, paragraph, wrappedFields } from '../../shared/layout.ts';
 import { conclusionOf } from './conclusion.ts';
-import { changesIn, mustBeWithdrawn, nextSteps } from './next-steps.ts';
-import { STATUS_LABELS, second, type Table, tablesOf } from './tables.ts';
+import { changesIn, mustBeWithdrawn } from './next-steps.ts';
+import { otherUseTables, STATUS_LABELS, second, type Table, tablesOf, widerTables } from './tables.ts';
+import type { Compromise } from './theft.ts';
+import { leadingPart, OTHER_STEPS, stepsApart } from './theft-text.ts';
 
 /** The height of a standard terminal, less a line for the command. */
 const SCREEN_LINES = 23;
@@ -24,17 +26,20 @@ const SUMS: Readonly<Record<string, (report: ImpactReport) => number>> = {
 };
 
 /** `reports` supply only each log's size and totals. @param limit maximum rows per table */
-export function reportText(assessment: Assessment, reports: readonly ImpactReport[], limit: number): string {
+export function reportText(assessment: Compromise, reports: readonly ImpactReport[], limit: number): string {
   const warnings = assessment.gaps.map((gap) => paragraph('INCOMPLETE: ', gap));
   const conclusion = warnings.join('') + paragraph('Conclusion: ', textOf(conclusionOf(assessment)));
-  const steps = nextSteps(assessment);
+  const { first: steps, other } = stepsApart(assessment);
   const shown = stepsOnScreen(conclusion, steps);
   return [
     firstScreen(conclusion, steps, shown),
     summaryText(assessment, reports),
-    reports.length > 1 ? totalsText(reports) : '',
+    reports.length > 1 && assessment.theft === undefined ? totalsText(reports) : '',
     list('Further steps', steps.slice(shown)),
-    ...Object.values(tablesOf(assessment, limit)).map(tableText),
+    ...Object.values(tablesOf(leadingPart(assessment), limit)).map(tableText),
+    ...otherUseTables(assessment, limit).map(tableText),
+    list(OTHER_STEPS, other),
+    ...Object.values(widerTables(assessment, limit)).map(tableText),
     list('Notes', assessment.notes),
   ]
     .filter((part) => part !== '')
@@ -94,7 +99,9 @@ export function furtherDataKeys({ dataKeys, keys }: Assessment): string[] {
   ].flat();
 }
 
-function summaryText(report: Assessment, logs: readonly ImpactReport[]): string {
+function summaryText(compromise: Compromise, logs: readonly ImpactReport[]): string {
+  const report = leadingPart(compromise);
+  const { theft } = compromise;
   const { since, until, split, dataKeys, keys } = report;
   const { without } = report.encryptionContexts;
   const toRotate = keys.filter(mustBeWithdrawn);
@@ -111,7 +118,11 @@ function summaryText(report: Assessment, logs: readonly ImpactReport[]): string 
     incomplete: 'unknown, because the report is incomplete',
   });
   return wrappedFields([
-    ['Compromised', suspectNames(report)],
+    ['Compromised', suspectNames(compromise)],
+    [
+      'Figures are for',
+      theft?.basis === 'selected' ? [] : (theft?.credentials ?? []).map((one) => `credential ${one}`),
+    ],
     ['Window', `${since ?? "the log's beginning"} to ${until ?? "the log's end"}`],
     ['Log', logs.map(logText)],
     ['Key uses affected', `${number(report.uses)}${cleared}`],
@@ -138,6 +149,7 @@ function summaryText(report: Assessment, logs: readonly ImpactReport[]): string 
         .join(', '),
     ],
     ['Key versions to rotate', standings.join('; ') || none],
+    ['Other key uses', theft === undefined ? '' : number(theft.other.uses)],
   ]);
 }
 

@@ -23,6 +23,8 @@ import { formatCount } from '../../document/format.ts';
 import { countLink, keyLink, workloadLink } from '../../document/links.ts';
 import type { Omission } from '../../shared/omissions.ts';
 import { RECORD_TITLES } from './record-harm.ts';
+import type { Compromise } from './theft.ts';
+import { OTHER_USE, otherKeys } from './theft-text.ts';
 
 export interface Table {
   readonly title: string;
@@ -184,10 +186,7 @@ export function tablesOf(report: Assessment, limit: number): Record<Shown, Table
     }),
     keys: table('Keys', cut(keys), {
       Key,
-      Now: ({ standing }) => ({
-        text: STATUS_LABELS[standing],
-        tone: standing === 'withdrawn' ? 'good' : 'warning',
-      }),
+      Now: standingOf,
       Harm: (row) => harmText(row, search, unsafe.has(row.key) ? 'this version' : 'the key'),
       State: ({ state }) => state && [`${state.name} since `, at(state)!],
       Successor: ({ successor }) => successor && [`version ${successor.version} since `, at(successor)!],
@@ -198,6 +197,48 @@ export function tablesOf(report: Assessment, limit: number): Record<Shown, Table
       { Key, Workload, ...SPAN, Entries },
     ),
   };
+}
+
+/** Returns the other use by operation and key, and the key versions that only it puts at risk. */
+export function otherUseTables(compromise: Compromise, limit: number): Table[] {
+  const { theft } = compromise;
+  if (theft === undefined) return [];
+  const { rows, filter } = theft.other;
+  const keys = otherKeys(compromise);
+  return [
+    table(
+      OTHER_USE,
+      { count: rows.length, listed: rows.slice(0, limit) },
+      {
+        Operation: ({ operation }) => operation,
+        Key: ({ key }) => keyLink(key),
+        'Key uses': ({ operation, key, count }) => countLink(count, { ...filter, operation, key }),
+      },
+    ),
+    table(
+      "Keys that are at risk only if the other use was the thief's too",
+      { count: keys.length, listed: keys.slice(0, limit) },
+      { Key, Now: standingOf },
+    ),
+  ];
+}
+
+/**
+ * Returns those of the whole assessment's tables that have more rows than the thief's. The table of keys is not among
+ * them, because it would blame the thief for the other use.
+ */
+export function widerTables(compromise: Compromise, limit: number): Record<string, Table> {
+  if (compromise.theft === undefined) return {};
+  const leading = tablesOf(compromise.theft.impact, limit);
+  const { keys: _keys, ...whole } = tablesOf(compromise, limit);
+  const wider = Object.entries(whole).filter(([name, { count }]) => count > (leading[name]?.count ?? 0));
+  return Object.fromEntries(
+    wider.map(([name, one]) => [name, { ...one, title: `With the other use: ${one.title}` }]),
+  );
+}
+
+function standingOf({ standing }: AffectedKey): Inline {
+  return { text: STATUS_LABELS[standing], tone: standing === 'withdrawn' ? 'good' : 'warning' };
 }
 
 /** Counts the rows that the assessment's own lists lack. The text says so under each table instead. */

@@ -189,8 +189,8 @@ async function freezeEvents(logs: Logs, changes: readonly Change[]): Promise<Fre
 }
 
 /** A reconciliation finding has the id `token NAME`, and no workload. */
-function signOf({ id, workload, signal, leaves, firstAt }: Finding): Sign {
-  if (workload) return { subject: { kind: 'workload', name: workload }, signal, leaves, firstAt };
+function signOf({ id, workload, signal, leaves, firstAt, misuse }: Finding): Sign {
+  if (workload) return { subject: { kind: 'workload', name: workload }, signal, leaves, firstAt, misuse };
   return { subject: { kind: 'token', name: id.slice('token '.length) }, signal, leaves, firstAt };
 }
 

@@ -2,13 +2,13 @@
 
 import { textsOf } from '../../../audit/history/verdict.ts';
 import { type Advice, commandStep } from '../../../common/advice.ts';
-import { type CommandLine, lastmileLine } from '../../../common/command-hint.ts';
+import { type CommandLine, lastmileLine, withOptions } from '../../../common/command-hint.ts';
 import { WRONG_NETWORK } from '../../../incident/anomaly/signals.ts';
 import { KEY_FREEZE } from '../../../incident/impact/freezes.ts';
 import { plainText } from '../../document/builders.ts';
 import { formatPeriod, formatTime } from '../../document/format.ts';
 import { statField } from '../../document/terminal.ts';
-import type { SubjectContainment } from '../../investigation/impact/finding-containment.ts';
+import { type SubjectContainment, selectorOf } from '../../investigation/impact/finding-containment.ts';
 import { type Screen, someOf, tally } from '../../shared/screen.ts';
 import { type AccessChange, authorsLine, isSingleEntry, ranked } from '../access-history/access-changes.ts';
 import { SELF_GRANT } from '../access-history/description.ts';
@@ -149,9 +149,8 @@ function* stepsOf({ containment, findings, overdueRotations }: PeriodicReport): 
   }
 }
 
-function impactCommand({ kind, name, since }: SubjectContainment): CommandLine {
-  if (kind === 'token') return lastmileLine`audit impact --token ${name} --since ${since}`;
-  return lastmileLine`audit impact --workload ${name} --since ${since}`;
+function impactCommand(misused: SubjectContainment): CommandLine {
+  return withOptions(lastmileLine`audit impact`, selectorOf(misused));
 }
 
 function* deniedCopySteps(copies: readonly SubjectContainment[]): Generator<Advice> {
