@@ -96,6 +96,19 @@ describe('rejecting on the pages', () => {
     expect((await failureOf(fixture.service.take(grant(uses)))).reason).toBe('RATE_LIMITED');
   });
 
+  it('stopping a list of files keeps its other files from being signed', async () => {
+    const list = Buffer.from(['a', 'b', 'c'].map((name) => `${hash('sha256', name)}  ${name}\n`).join(''));
+    const signing = (name: string) => {
+      const input = { kind: 'message', sha256: hash('sha256', name, 'base64url'), bytes: 1 };
+      return approvalRequirement(name, { manifest: { list, input } }, { covers: 'manifest' });
+    };
+    const id = await approved(signing('a'), 1);
+    const { outcome } = await pages().reject(BOB, id, 'wrong build');
+    expect(outcome).toBe('Rejected: 1 of 3 uses was already spent, and no more are allowed.');
+    fixture.now += MINUTE;
+    expect(await pages().get(BOB, await fixture.ask(signing('b')))).toMatchObject({ rejectedBefore: 'same' });
+  });
+
   it('says that a rejection came too late after the last use, and may have during it', async () => {
     const id = await approved(grant(2), 2);
     expect(await pages().get(BOB, id)).toMatchObject({ canReject: false });
