@@ -13,6 +13,7 @@ import type { EvidenceStore } from '../audit/write/evidence-store.ts';
 import { Failure } from '../common/errors/failure.ts';
 import type { ApprovalCloser, ApprovalCloserOptions } from './approval-closer.ts';
 import { openDraft } from './audit/approval-entries.ts';
+import { proposedPolicy } from './governed-change.ts';
 import type { OpenApproval } from './open-approvals.ts';
 import { approvalOf } from './open-approvals.ts';
 import {
@@ -177,7 +178,7 @@ export class ApprovalRequests {
     const id = approvalId(document);
     // If another broker opens the approval first, the request gets that id instead of this one.
     if (act.bound !== undefined) approvalRequirement.onOpened?.(id);
-    const facts = openingFactsOf(approvalRequirement, act.content);
+    const facts = openingFactsOf(approvalRequirement, act.content, proposedPolicy(approvalRequirement));
     const row = {
       id,
       requestKey,

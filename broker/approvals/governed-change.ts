@@ -63,6 +63,13 @@ export function replacedPolicy(
   return content.kind === 'shown' ? /^in force: (\S+)\n/.exec(content.text)?.[1] : undefined;
 }
 
+/** Returns the policy that a request proposes, if its text is at hand. */
+export function proposedPolicy({ operation, content, attachment }: ChangeRequest): string | undefined {
+  if (operation !== POLICY_ACTIVATE) return undefined;
+  const text = content.kind === 'shown' ? content.text : Buffer.from(attachment ?? []).toString();
+  return /^in force: \S+\nproposed: (\S+)\n/.exec(text)?.[1];
+}
+
 /**
  * Reserves any required approval, rechecks it and the requester, and makes the change. Releases the approval only if
  * nothing changed.

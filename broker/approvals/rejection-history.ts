@@ -7,10 +7,10 @@ import { hash } from 'node:crypto';
 import type { Quorum } from '../../policy/quorum.ts';
 import type { ScheduleClock } from '../common/schedule-clock.ts';
 import type { ApprovalRow, ApprovalStore } from '../state/tables/approval-rows.ts';
-import { POLICY_ACTIVATE } from './governed-change.ts';
+import { proposedPolicy } from './governed-change.ts';
 import { REJECTED_DURING_LAST_USE } from './refusals.ts';
 import { type ApprovalRequest, parseApprovalRequest } from './request/approval-request.ts';
-import { proposedIn } from './request/opening-facts.ts';
+import type { EarlierRejections } from './views/approval-view.ts';
 
 type ClosedRow = Pick<
   ApprovalRow,
@@ -26,24 +26,6 @@ export interface Rejection {
   /** Unix milliseconds. */
   readonly at: number;
   readonly reason: string;
-}
-
-export interface EarlierRejection {
-  readonly id: string;
-  readonly requester: string;
-  readonly by: string;
-  /** RFC 3339. */
-  readonly at: string;
-  readonly reason: string;
-  /** False if only the requester, the operation and the key are the same. */
-  readonly isSame: boolean;
-}
-
-export interface EarlierRejections {
-  /** Those of the same request first, and then the newest first. */
-  readonly earlierRejections: readonly EarlierRejection[];
-  /** How many were left out. */
-  readonly moreRejections: number;
 }
 
 interface RejectionHistoryOptions {
@@ -132,18 +114,17 @@ function rejectionReasonOf({ state, reason }: ClosedRow): string | undefined {
  * Two requests ask for the same thing if they share one of these keys. No key has anything that a requester can vary
  * and still get what it wanted, such as the context, the algorithm, the run or the name under which it asks.
  */
-function sameKeysOf(
-  { operation, key, content, requester }: ApprovalRequest,
-  facts: ApprovalRow['facts'],
-): string[] {
+function sameKeysOf(act: ApprovalRequest, facts: ApprovalRow['facts']): string[] {
+  const { operation, key, content, requester } = act;
   const keyOf = (...what: readonly unknown[]): string => JSON.stringify(['same', operation, key, ...what]);
   if (content.kind === 'any') return [keyOf(requester)];
-  if (facts?.proposed !== undefined) return [keyOf(facts.proposed), keyOf(content.sha256)];
-  if (operation !== POLICY_ACTIVATE || content.kind !== 'shown') return [keyOf(content.sha256)];
+  const proposed = facts?.proposed ?? proposedPolicy(act);
+  if (proposed === undefined) return [keyOf(content.sha256)];
+  if (content.kind !== 'shown') return [keyOf(proposed), keyOf(content.sha256)];
   // The proposed policy outlasts a new reason or active policy, and the differences outlast a new comment in the file.
   const lines = content.text.split('\n').slice(2);
   const differences = lines.filter((line) => !line.startsWith('reason: ')).join('\n');
-  return [keyOf(proposedIn(content.text) ?? content.sha256), keyOf(hash('sha256', differences))];
+  return [keyOf(proposed), keyOf(hash('sha256', differences))];
 }
 
 function similarKeyOf({ operation, key, requester, onBehalfOf }: ApprovalRequest): string {

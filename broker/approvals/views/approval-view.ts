@@ -3,12 +3,12 @@
 import { escapeHidden } from '../../../policy/names/display-text.ts';
 import type { Branch, Quorum, Seats } from '../../../policy/quorum.ts';
 import { describeBranches, formatBranches } from '../../../policy/rule/describe-quorum.ts';
+import type { EarlierRejection } from '../../proto/page-calls.ts';
 import type {
   ApprovalNotificationRow,
   ApprovalRow,
   ApprovalVoteRow,
 } from '../../state/tables/approval-rows.ts';
-import type { EarlierRejection, EarlierRejections } from '../rejection-history.ts';
 import {
   type ApprovalRequest,
   type ApprovalState,
@@ -19,6 +19,13 @@ import { isPending } from '../request/outcome-texts.ts';
 import { type ClaimSet, claimsForApprovers } from '../request/verified-claims.ts';
 import { type QuorumProgress, voteKeyOf } from '../signatures/tally.ts';
 import { keyVersionOf, type RunSource, runSourceOf } from './release-facts.ts';
+
+export interface EarlierRejections {
+  /** Those of the same request first, and then the newest first. */
+  readonly earlierRejections: readonly EarlierRejection[];
+  /** How many were left out. */
+  readonly moreRejections: number;
+}
 
 export interface ApprovalView extends EarlierRejections {
   readonly id: string;

@@ -278,7 +278,9 @@ describe('a retry with the same request_id', () => {
       expect(fixture.usesOf(id)).toBe(1);
       // No use remains that a rejection could stop.
       const rejected = fixture.approvals.reject(id, 'too late', fixture.people[0]!.voter);
-      expect((await failureOf(rejected)).message).toBe('the approval is already used');
+      expect((await failureOf(rejected)).message).toBe(
+        'the rejection came too late: the approval is already used',
+      );
     },
   );
 
