@@ -10,11 +10,6 @@ import { splitLines } from '../../../common/text/read-lines.ts';
 import { parseCiphertext, TAG_BYTES } from '../../../keys/ciphertext.ts';
 import { nonEmptyContext } from '../../../proto/context-limits.ts';
 import { authenticatedFields, rawFields } from '../../input/encryption-options.ts';
-import { failureReportOf, formatReport } from '../../shared/failure.ts';
-import { write } from '../../shared/output.ts';
-import { NewDataKey } from './new-data-key.ts';
-import { type ReEncryptFlags, reEncryptItem } from './re-encrypt-context.ts';
-import type { ReEncryptRun, StoredInput } from './re-encrypt-run.ts';
 import {
   type Column,
   decodeColumn,
@@ -22,17 +17,22 @@ import {
   type InputEncoding,
   looksLikeHex,
   type OutputEncoding,
-} from './record-encodings.ts';
-import { RecordForms } from './record-forms.ts';
+} from '../../input/records/record-encodings.ts';
 import {
   contextOfRow,
   ESCAPED_TWICE,
   formatRow,
   invalidRecord,
-  parseLine,
+  type ReadRow,
   type Row,
-  rowOf,
-} from './record-lines.ts';
+  rowsIn,
+} from '../../input/records/record-lines.ts';
+import { failureReportOf, formatReport } from '../../shared/failure.ts';
+import { write } from '../../shared/output.ts';
+import { NewDataKey } from './new-data-key.ts';
+import { type ReEncryptFlags, reEncryptItem } from './re-encrypt-context.ts';
+import type { ReEncryptRun, StoredInput } from './re-encrypt-run.ts';
+import { RecordForms } from './record-forms.ts';
 
 interface RecordFlags extends ReEncryptFlags {
   readonly inputEncoding?: InputEncoding;
@@ -76,7 +76,7 @@ export async function reEncryptRecords(run: ReEncryptRun<RecordFlags>, concurren
     }
   };
 
-  // Latin-1 keeps every byte, so that `parseLine` can refuse the lines that are not UTF-8.
+  // Latin-1 keeps every byte, so that `rowsIn` can refuse the lines that are not UTF-8.
   const input = Readable.from(context.stdin, { objectMode: false }).setEncoding('latin1');
   const lines = splitLines(input, 'standard input', Number.POSITIVE_INFINITY);
   const records = forms.complete(recordsIn(lines, flags));
@@ -88,37 +88,21 @@ export async function reEncryptRecords(run: ReEncryptRun<RecordFlags>, concurren
   return failed;
 }
 
-interface InputRecord {
-  readonly where: string;
-  readonly row?: Row | undefined;
+interface InputRecord extends ReadRow {
   /** Undefined for NULL. */
   readonly stored?: Column | undefined;
-  /** Set if the record cannot be read. */
-  readonly error?: unknown;
 }
 
 async function* recordsIn(lines: AsyncIterable<string>, flags: RecordFlags): AsyncGenerator<InputRecord> {
-  let number = 0;
-  for await (const line of lines) yield* recordsOfLine(line, `line ${++number}`, flags);
+  for await (const record of rowsIn(lines, 'latin1')) yield withColumn(record, flags);
 }
 
-function recordsOfLine(line: string, where: string, flags: RecordFlags): InputRecord[] {
+function withColumn(record: ReadRow, flags: RecordFlags): InputRecord {
+  if (record.row === undefined) return record;
   try {
-    const records = parseLine(Buffer.from(line, 'latin1'));
-    if (records.length === 1) return [readRecord(records[0], where, flags)];
-    return records.map((record, i) => readRecord(record, `${where}, record ${i + 1}`, flags));
+    return { ...record, stored: readColumn(record.row, 'ciphertext', flags) };
   } catch (error) {
-    return [{ where, error }];
-  }
-}
-
-function readRecord(record: unknown, where: string, flags: RecordFlags): InputRecord {
-  let row: Row | undefined;
-  try {
-    row = rowOf(record);
-    return { where, row, stored: readColumn(row, 'ciphertext', flags) };
-  } catch (error) {
-    return { where, row, error };
+    return { ...record, error };
   }
 }
 

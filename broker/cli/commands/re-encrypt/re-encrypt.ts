@@ -17,6 +17,7 @@ import {
 } from '../../input/encryption-options.ts';
 import { canCopyAttributes } from '../../input/file-attributes.ts';
 import { TEMPORARY_FILE_NAME } from '../../input/files.ts';
+import { INPUT_ENCODINGS, OUTPUT_ENCODINGS } from '../../input/records/record-encodings.ts';
 import { KEY_USE_OPTIONS } from '../../input/request-options.ts';
 import { WORKLOAD } from '../../runner/connections.ts';
 import { commandsOf } from '../../runner/runner.ts';
@@ -29,7 +30,6 @@ import { ProgressFile } from './progress-file.ts';
 import { type FileRun, type Outcome, reEncryptFile } from './re-encrypt-file.ts';
 import { reEncryptRecords } from './re-encrypt-records.ts';
 import { ReEncryptRun } from './re-encrypt-run.ts';
-import { INPUT_ENCODINGS, OUTPUT_ENCODINGS } from './record-encodings.ts';
 
 interface Counts {
   reEncrypted: number;

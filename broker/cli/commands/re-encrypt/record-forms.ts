@@ -1,7 +1,12 @@
 /** Decides the text form in which each record is printed. */
 
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
-import { type Base64Form, type Column, encodeColumn, type Form } from './record-encodings.ts';
+import {
+  type Base64Form,
+  type Column,
+  encodeColumn,
+  type Form,
+} from '../../input/records/record-encodings.ts';
 
 /** These limit the memory for records that wait while later ones are read. */
 const MAX_HELD_RECORDS = 1000;

@@ -30,8 +30,42 @@ export function invalidRecord(why: string, advice?: string): CliError {
   return new CliError(EXIT.failed, `invalid record: ${why}`, advice === undefined ? {} : { advice });
 }
 
-/** Returns the line's records for `rowOf`. A line with a JSON array, or a part of one, may have none or several. */
-export function parseLine(line: Buffer): readonly unknown[] {
+export interface ReadRow {
+  readonly where: string;
+  readonly row?: Row | undefined;
+  /** Set if the record cannot be read. */
+  readonly error?: unknown;
+}
+
+/** Yields every record, also those after an invalid one. @param encoding turns a line back into its bytes */
+export async function* rowsIn(
+  lines: AsyncIterable<string>,
+  encoding: 'latin1' | 'utf8',
+): AsyncGenerator<ReadRow> {
+  let number = 0;
+  for await (const line of lines) yield* rowsOfLine(Buffer.from(line, encoding), `line ${++number}`);
+}
+
+function rowsOfLine(line: Buffer, where: string): ReadRow[] {
+  try {
+    const records = parseLine(line);
+    if (records.length === 1) return [readRow(records[0], where)];
+    return records.map((record, i) => readRow(record, `${where}, record ${i + 1}`));
+  } catch (error) {
+    return [{ where, error }];
+  }
+}
+
+function readRow(record: unknown, where: string): ReadRow {
+  try {
+    return { where, row: validate(ROW, record, []) };
+  } catch (error) {
+    return { where, error };
+  }
+}
+
+/** A line with a JSON array, or a part of one, may have no record or several. */
+function parseLine(line: Buffer): readonly unknown[] {
   if (line.includes(0)) {
     throw invalidRecord('it is not JSON', 'if the file is UTF-16, convert it to UTF-8');
   }
@@ -48,10 +82,6 @@ export function parseLine(line: Buffer): readonly unknown[] {
     throw invalidRecord('it spans several lines', 'export compact JSON, without line breaks inside a record');
   }
   return parseJson(`[${text}]`, 'it') as unknown[];
-}
-
-export function rowOf(record: unknown): Row {
-  return validate(ROW, record, []);
 }
 
 /** A database without a JSON type exports the object as text. */
