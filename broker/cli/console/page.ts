@@ -28,7 +28,7 @@ import {
   withPeriod,
   withPresentPeriod,
 } from './views/period.ts';
-import type { Upload } from './views/upload.ts';
+import { UPLOAD_SCRIPT, type Upload } from './views/upload.ts';
 import type { ReadClient } from './views/view.ts';
 
 export interface Backend {
@@ -67,7 +67,7 @@ const NAVIGATION = {
 const WITHOUT_PERIOD = ['/alarms', '/entry', '/finding', '/find'];
 
 /** Adds the two features that need a script: copying a command and dropping a file. */
-export const SCRIPT = `
+export const SCRIPT: string = `
 for (const button of document.querySelectorAll('.command button')) {
   const command = button.previousElementSibling;
   button.hidden = false;
@@ -75,16 +75,7 @@ for (const button of document.querySelectorAll('.command button')) {
   button.onclick = () => navigator.clipboard.writeText(command.textContent).then(
     () => { button.textContent = 'Copied'; }, () => getSelection().selectAllChildren(command));
 }
-for (const input of document.querySelectorAll('input[type=file]')) {
-  const { form } = input;
-  form.ondragover = (event) => { event.preventDefault(); form.classList.add('dragging'); };
-  form.ondragleave = () => form.classList.remove('dragging');
-  form.ondrop = (event) => {
-    event.preventDefault();
-    (event.target.closest('label.file')?.control ?? input).files = event.dataTransfer.files;
-    form.requestSubmit();
-  };
-}`;
+${UPLOAD_SCRIPT}`;
 
 export async function renderPage(
   backend: Backend,

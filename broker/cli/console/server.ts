@@ -8,10 +8,11 @@ import { randomBytes, timingSafeEqual } from 'node:crypto';
 import { once } from 'node:events';
 import { createServer, type IncomingMessage } from 'node:http';
 import type { AddressInfo } from 'node:net';
+import { LRUCache } from 'lru-cache';
 import { lastmile } from '../../common/command-hint.ts';
 import { contentSecurityPolicy, renderHtml } from '../document/html.ts';
 import { type Backend, type Page, problem, renderPage, SCRIPT } from './page.ts';
-import { readUpload } from './views/upload.ts';
+import { readUpload, UPLOAD_TYPE, type Upload } from './views/upload.ts';
 
 const HOST = '127.0.0.1';
 const HEADERS = {
@@ -24,6 +25,8 @@ const HEADERS = {
   'cross-origin-resource-policy': 'same-origin',
 };
 const NEW_ADDRESS = `stop the console and run ${lastmile`console`} again to get a new address`;
+/** The console keeps the digests of this many files, for Back and reload. */
+const KEPT_UPLOADS = 20;
 
 interface Reply extends Page {
   readonly headers?: Readonly<Record<string, string>>;
@@ -41,6 +44,7 @@ export async function serveConsole(
 ): Promise<ConsoleServer> {
   const [secret, base, cookie] = [randomToken(), `/${randomToken()}`, `lastmile-console=${randomToken()}`];
   let isExchanged = false;
+  const uploads = new LRUCache<string, Upload>({ max: KEPT_UPLOADS });
 
   async function answer(request: IncomingMessage): Promise<Reply> {
     const { method, headers, url = '' } = request;
@@ -82,19 +86,37 @@ export async function serveConsole(
         'Open the address that the console printed when it started.',
         `if it was already used, ${NEW_ADDRESS}`,
       );
-    if (method === 'GET') return await renderPage(backend, path.slice(base.length), params);
-    const upload = await readUpload(request, headers['content-type']).catch(() => undefined);
-    if (upload === undefined)
+    if (method === 'POST') return await receive(request, params);
+    return await show(request, path.slice(base.length), params);
+  }
+
+  async function show({ headers }: IncomingMessage, path: string, params: URLSearchParams): Promise<Reply> {
+    // The script that follows an upload's redirect needs only the address, which it then opens.
+    if (headers['prefer'] === 'return=minimal') return { status: 204, body: '' };
+    return await renderPage(backend, path, params, uploads.get(params.get('upload') ?? ''));
+  }
+
+  /** Redirects to the answer, so that Back and a reload do not send the file again. */
+  async function receive(request: IncomingMessage, params: URLSearchParams): Promise<Reply> {
+    const name = params.get('name');
+    // The encoding of a form would be hashed as if it were the file.
+    if (!name || request.headers['content-type'] !== UPLOAD_TYPE) {
       return refusal(
         400,
         'The upload is not valid',
-        'The request is not a complete form with one file.',
-        'upload one file at a time',
+        'Sending a file needs JavaScript.',
+        'allow it for this page',
       );
-    return await renderPage(backend, path.slice(base.length), params, upload);
+    }
+    const id = randomToken();
+    // After a full disk, the browser reads the reply only once it has sent the rest.
+    const body = request.iterator({ destroyOnReturn: false });
+    uploads.set(id, await readUpload(name, body).finally(() => request.resume()));
+    return { status: 303, body: '', headers: { location: `${base}/find?upload=${id}` } };
   }
 
-  const server = createServer(async (request, response) => {
+  // Uploading a large file can take longer than Node's default limit.
+  const server = createServer({ requestTimeout: 0 }, async (request, response) => {
     const reply = await answer(request).catch((error: unknown): Reply => {
       onBug(error);
       return refusal(

@@ -25,11 +25,13 @@ interface Shell {
   gapText(gap: Text): Inline;
 }
 
-/** Allows only the stylesheet and `script`, so a page can load nothing. */
+/** Allows only the stylesheet and `script`, so a page can load nothing. The script may call the console. */
 export function contentSecurityPolicy(script?: string): string {
   const hash = (source: string): string => `'sha256-${createHash('sha256').update(source).digest('base64')}'`;
   const active =
-    script === undefined ? "form-action 'none'" : `form-action 'self'; script-src ${hash(script)}`;
+    script === undefined
+      ? "form-action 'none'"
+      : `form-action 'self'; connect-src 'self'; script-src ${hash(script)}`;
   return `default-src 'none'; base-uri 'none'; img-src data:; style-src ${hash(STYLESHEET)}; ${active}`;
 }
 
@@ -165,7 +167,7 @@ function empty(text: string): Markup {
 export function form({ action, fields, submit }: Form, link: Linker = (_href, content) => content): Markup {
   const controls = fields.map((one, i) => field(one, `error-${i}`, link));
   const isUpload = fields.some(({ input }) => input === 'file');
-  return html`<form action="${relative(action)}"${isUpload && html` method="post" enctype="multipart/form-data"`}>${controls}<button>${submit}</button></form>`;
+  return html`<form action="${relative(action)}"${isUpload && html` method="post"`}>${controls}<button>${submit}</button></form>`;
 }
 
 function field(one: Form['fields'][number], errorId: string, link: Linker): Markup {

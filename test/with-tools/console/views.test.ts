@@ -5,6 +5,7 @@ import { writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { afterAll, afterEach, beforeAll, expect, test, vi } from 'vitest';
 import { startInstanceWithWeek, type WeekInstance } from '../../demos/incident/week.ts';
+import { recordsOf } from '../../fakes/audit/ciphertext-entries.ts';
 import { BILLING, operator, PAYMENTS, refusal, workload } from '../../fakes/instance/instance-clients.ts';
 import { editYaml } from '../../fakes/instance-config.ts';
 import { openConsole } from './console-fixture.ts';
@@ -201,6 +202,30 @@ test('the search page finds the workload that signed a large file selected by ke
     );
     await opened.follow(() => page.locator('label.file').dispatchEvent('drop', { dataTransfer }));
     expect(await textOf(name)).toMatch(result);
+  }
+  await page.goBack();
+  await page.reload();
+  expect(await textOf('<img src=x>.jwt')).toMatch(/Made here.*Approved by/s);
+});
+
+test('the search page says who opened a dropped row, or the rows of an export', async () => {
+  const { page, go, checkLayouts } = opened;
+  await using payments = await workload(instance, 'payments');
+  const key = 'payments/data';
+  const read = (await payments.seal({ key, plaintext: 'a' })).ciphertext;
+  const unread = (await payments.seal({ key, plaintext: 'b' })).ciphertext;
+  await payments.open({ key, ciphertext: read });
+  await refusal(payments.open({ key, ciphertext: read, encryptionContext: { wrong: 'pair' } }));
+  for (const [name, content, result] of [
+    ['row', read, /Opened once, by \S+payments.*Refused.*Sealed by/s],
+    ['rows', recordsOf(unread, read), /Of 2 values: 1 opened, 1 not opened/],
+  ] as const) {
+    await go('/search');
+    const file = { name, mimeType: 'text/plain', buffer: Buffer.from(content) };
+    await page.getByLabel('Drop or choose').setInputFiles(file);
+    await opened.follow(() => page.getByRole('button', { name: 'Find the signer' }).click());
+    expect(await main()).toMatch(result);
+    await checkLayouts(`readers-of-${name}`);
   }
 });
 

@@ -167,3 +167,20 @@ it('keeps version 3 for an RSA key in a service that has moved to version 4, wit
   await using admin = await operator(instance);
   expect(await entries(admin, { key: 'files/box', decision: 'deny' })).toEqual([]);
 });
+
+it('`audit find` follows the envelope of an RSA key back to a read before its rewrap', async () => {
+  await using client = await workload(instance, 'payments');
+  const key = 'files/traced';
+  await run(
+    `keys create ${key} --purpose encrypt --algorithm RSA-OAEP-256 --modulus-bits 2048 --token first`,
+  );
+  for (const isRead of [true, false]) {
+    const { ciphertext } = await client.seal({ key, plaintext: 'card' });
+    if (isRead) await client.open({ key, ciphertext });
+    writeFileSync(at('traced'), (await client.rewrap({ key, ciphertext })).ciphertext);
+    expect(await attempt('audit find --file traced --operation decrypt --as auditor')).toMatchObject({
+      code: isRead ? 0 : 4,
+      out: expect.stringMatching(isRead ? /^traced: OPENED once/ : /^traced: not opened/),
+    });
+  }
+});

@@ -1,27 +1,26 @@
-/** Implements `lastmile audit find`, which traces signatures and signed files to their audit entries. */
+/** Implements `lastmile audit find`, which traces signatures, signed files and ciphertexts to their audit entries. */
 
 import type { Command } from 'commander';
-import type { Entry } from '../../../audit/entry/entry-format.ts';
-import { type Gap, unreadGaps, verdictOf } from '../../../audit/history/verdict.ts';
-import type { Filter } from '../../../audit/query/filter.ts';
-import { type Coverage, firstEntries, type LogQueries } from '../../../audit/query/queries.ts';
+import { distinctGaps, type Gap, unreadGaps } from '../../../audit/history/verdict.ts';
+import type { Coverage } from '../../../audit/query/queries.ts';
 import { lastmile } from '../../../common/command-hint.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import { LIST_OPTIONS } from '../../input/list.ts';
 import { timeOrAgo } from '../../input/time.ts';
-import { attributor, ownLog } from '../../investigation/find/attribution.ts';
+import { findItems, isAboutReads, type Search } from '../../investigation/find/find-items.ts';
 import { findingSummary, findingsSummary } from '../../investigation/find/findings-summary.ts';
 import {
   findingRows,
   findingText,
-  type Generations,
-  generationId,
   type JudgedFinding,
   labelOf,
   uncheckedText,
 } from '../../investigation/find/findings-text.ts';
-import { type Finding, isMade, isPartial, lookUp, VERDICTS } from '../../investigation/find/lookup.ts';
-import { readSearchItems, type SearchItem } from '../../investigation/find/search-items.ts';
+import { isMade, isPartial, VERDICTS } from '../../investigation/find/lookup.ts';
+import type { ReadSearch } from '../../investigation/find/reads/reads.ts';
+import { hasReads, isOriginShown } from '../../investigation/find/reads/reads-summary.ts';
+import { readsCsv, readsText } from '../../investigation/find/reads/reads-text.ts';
+import { readSearchItems } from '../../investigation/find/search-items.ts';
 import { unreadApprovers } from '../../investigation/query/approvers.ts';
 import { FORMAT } from '../../investigation/query/entry-records.ts';
 import { FILTER_OPTIONS, filterFromOptions } from '../../investigation/query/filter-options.ts';
@@ -42,17 +41,16 @@ import { commandsOf } from '../../runner/runner.ts';
 import type { CliContext } from '../../shared/context.ts';
 import { json } from '../../shared/output.ts';
 
-interface Search {
-  readonly sought: readonly SearchItem[];
-  readonly within: Filter;
-  readonly keepsAll: boolean;
-}
+const ONLY_READS = 'To ask only who opened it, add --operation decrypt';
+
+type Asked = Omit<Search, 'hasBrokers'>;
+type Result = Awaited<ReturnType<typeof search>>;
 
 export function addAuditFind(audit: Command, context: CliContext): void {
   commandsOf(audit, context)('find', {
-    summary: 'trace a signature or signed file to its entry',
+    summary: 'show who signed a file, or who opened a ciphertext',
     description:
-      'Check whether this broker produced a signature or signed a file, and show the workload, time, rule, approvers, commit, evidence and software involved. The content of a JAR, APK, Authenticode, CMS or rpm file is not checked. Filters restrict the entries that can match. Exit code 4 if an item did not come from this broker, 5 if the log is inconclusive, as when a broker of the cluster was not read, or if --file finds only a signature or a wrapped data key inside the file.',
+      'Check whether this broker produced a signature or signed a file, and show the workload, time, rule, approvers, commit, evidence and software involved. The content of a JAR, APK, Authenticode, CMS or rpm file is not checked. Filters restrict the entries that can match. Exit code 4 if an item did not come from this broker, 5 if the log is inconclusive, as when a broker of the cluster was not read, or if --file finds only a signature or a wrapped data key inside the file. For ciphertexts, it also shows who opened them, before or after a rewrap. With --operation decrypt, and for ciphertexts as text or records, the exit code is 0 if any was opened, 4 if none was, and 5 if a read may be missing.',
     examples: [
       'lastmile audit find --signature README.sig',
       'lastmile audit find --signature app.jar',
@@ -61,7 +59,8 @@ export function addAuditFind(audit: Command, context: CliContext): void {
     options: {
       '--signature <files...>':
         'signature files: raw or DER (binary, hex or base64), JWS, DSSE envelope, OpenPGP, X.509 or SSH certificate, or CRL; or a signed JAR, APK, EXE, MSI, CMS or rpm file',
-      '--file <files...>': 'files that were signed or named in an in-toto statement, or ciphertexts',
+      '--file <files...>':
+        'files that were signed or named in an in-toto statement, or ciphertexts: binary, as text, or as the records of re-encrypt; - for standard input',
       '--digest <digests...>': 'SHA-256 digests of such files, in hex or base64, or IMAGE@sha256:HEX',
       '--digests <files...>': 'lists of digests: sha256sum output, CSV or JSON; - for standard input',
       '--since <time>': {
@@ -74,101 +73,81 @@ export function addAuditFind(audit: Command, context: CliContext): void {
       ...FILTER_OPTIONS,
     },
     connection: HISTORY,
-    prepare: async ({ flags, command }): Promise<Search> => ({
+    prepare: async ({ flags, command }): Promise<Asked> => ({
       within: { ...filterFromOptions(command), since: flags.since },
       sought: await readSearchItems(context, flags),
       keepsAll: flags.format === 'csv',
     }),
     run: async (opened, { prepared }) =>
       search(opened, { ...prepared, within: await withSerialsIn(opened, prepared.within) }),
-    text({ findings, generations }, { flags }) {
-      const only = soleFinding(findings, flags.digests);
-      const text = only ? findingText(only, generations) : findingRows(problemsLast(findings), 'table');
-      return text + uncheckedText(findings);
-    },
-    brief({ findings }, { flags }) {
-      const only = soleFinding(findings, flags.digests);
-      const text = only ? findingSummary(only) : findingsSummary(problemsLast(findings));
-      return text + uncheckedText(findings);
-    },
+    text: (result, { flags }) => resultText(result, flags.digests, false),
+    brief: (result, { flags }) => resultText(result, flags.digests, true),
     formats: {
       jsonl: ({ findings }) => findings.map((finding) => json(finding, 0)),
-      csv: ({ findings }) => findingRows(findings, 'csv'),
+      csv: ({ findings }) =>
+        findings.every(isAboutReads) ? readsCsv(findings.filter(hasReads)) : findingRows(findings, 'csv'),
     },
-    omissions: ({ findings }) => [
+    omissions: ({ findings }, { prepared }) => [
       {
         what: 'later entries of the same workload, key and outcome',
-        count: findings.reduce((sum, { count, entries }) => sum + count - entries.length, 0),
+        count: withoutReads(findings).reduce((sum, { count, entries }) => sum + count - entries.length, 0),
         advice: '--format csv lists them',
+      },
+      {
+        what: 'records whose ciphertext is NULL',
+        count: prepared.sought.reduce((sum, { nulls = 0 }) => sum + nulls, 0),
       },
       ...unreadApprovers(findings.flatMap(({ attributions }) => attributions)),
     ],
     footer({ findings, unknownNames: unknown = [], ...coverage }, { flags }, isBrief) {
       const names = unknownNamesText(unknown);
+      if (findings.every(hasReads)) return coverageText(coverage) + names;
       if (isBrief && soleFinding(findings, flags.digests)) return coverageText(coverage) + names;
       const unchecked = flags.format === 'table' ? '' : uncheckedText(findings);
       return unchecked + summaryText(findings, coverage) + names;
     },
-    verdict: ({ findings, gaps }, { flags }) => requireAllFound(context, findings, gaps, flags.since),
+    json: ({ producerGaps: _producerGaps, ...result }) => result,
+    verdict({ findings, producerGaps, readSearch }, { flags }) {
+      const produced = withoutReads(findings);
+      if (produced.length > 0) requireAllFound(context, produced, producerGaps, flags.since);
+      if (readSearch !== undefined) requireOpened(context, findings.filter(isAboutReads), readSearch);
+    },
   });
 }
 
-async function search(opened: OpenHistory, asked: Search) {
-  const { history, brokers } = opened;
-  const { sought, within } = asked;
-  // Whoever names several logs of a running cluster asks about all of it.
-  const ifAllFound = history.isMerged && brokers.length > 0 ? 'visible-entries' : 'matches';
-  const { found, gaps } = await history.ask(
-    (log) => trace(log, asked),
-    ({ findings }) => ({
-      about: findings.some(({ verdict }) => verdict === 'not-found') ? 'all-entries' : ifAllFound,
-      since: within.since,
-    }),
-  );
-  const isWholeLog = verdictOf(gaps, 'absence').status === 'complete';
-  const findings = found.findings.map((one, i) => ({ ...one, ...judge(one, sought[i], isWholeLog) }));
-  const missed = sought.filter((_, i) => findings[i]?.verdict === 'not-found');
-  gaps.push(...unreadGaps(missed.flatMap(({ doubt }) => doubt ?? [])));
-  for (const { name, verdict } of findings.filter((finding) => isPartial(finding.verdict))) {
-    const part = verdict === 'data-key-only' ? 'a data key' : 'a signature';
-    gaps.push(...unreadGaps([`${name} has ${part} from this broker, but its content was not checked`]));
+async function search(opened: OpenHistory, asked: Asked) {
+  const found = await findItems(opened.history, { ...asked, hasBrokers: opened.brokers.length > 0 });
+  const { findings, readSearch } = found;
+  const partial = findings.filter(({ verdict }) => isPartial(verdict));
+  const producerGaps = [...found.gaps, ...unreadGaps(partial.map(uncheckedPart))];
+  const gaps = distinctGaps([...producerGaps, ...(readSearch?.gaps ?? [])]);
+  const matches = findings.filter(({ count, reads }) => count > 0 || reads?.verdict === 'opened');
+  const unknown = await unknownNames(opened, namesToCheck(asked.within, matches.length));
+  return { ...found, gaps, producerGaps, ...unknownNamesJson(unknown) };
+}
+
+function uncheckedPart({ name, verdict }: JudgedFinding): string {
+  if (verdict !== 'data-key-only') {
+    return `${name} has a signature from this broker, but its content was not checked`;
   }
-  const matches = findings.length - missed.length;
-  const unknown = await unknownNames(opened, namesToCheck(within, matches));
-  return { ...found, findings, gaps, ...unknownNamesJson(unknown) };
+  return `${name} has a data key from this broker, but its content was not checked. ${ONLY_READS}`;
 }
 
-async function trace(log: LogQueries, { sought, within, keepsAll }: Search) {
-  const found = await lookUp(log, sought, within, { keepsAll });
-  const entries = found.findings.flatMap((finding) => finding.entries);
-  const attribute = await attributor(log, entries);
-  const findings = found.findings.map((one) => ({ ...one, attributions: one.entries.map(attribute) }));
-  return { ...found, findings, generations: await generationsOf(log, findings) };
+function withoutReads(findings: readonly JudgedFinding[]): JudgedFinding[] {
+  return findings.filter((finding) => !isAboutReads(finding));
 }
 
-function judge(
-  { verdict }: Finding,
-  item: SearchItem | undefined,
-  isWholeLog: boolean,
-): Pick<JudgedFinding, 'isConclusive' | 'uncheckedContent'> {
-  const { doubt, isSignature, verifyWith } = item ?? {};
-  const unchecked = verifyWith === undefined ? {} : { uncheckedContent: { verifyWith } };
-  if (verdict === 'not-found') return { isConclusive: isWholeLog && doubt === undefined };
-  if (isPartial(verdict)) return { isConclusive: false, ...unchecked };
-  // A file that matches by its own digest needs no further check.
-  return { isConclusive: verdict !== 'attempted', ...(isSignature && unchecked) };
-}
-
-async function generationsOf(log: LogQueries, findings: readonly Finding[]): Promise<Generations> {
-  const generations: Record<string, Entry['detail']> = {};
-  for (const entry of findings.flatMap(({ entries }) => entries)) {
-    const from = entry.generation;
-    if (from === undefined || generationId(entry) in generations) continue;
-    const own = ownLog(log, entry);
-    const { entries } = await firstEntries(own, { kind: 'software-generation' }, { from, before: from + 1 });
-    generations[generationId(entry)] = entries[0]?.entry.detail;
-  }
-  return generations;
+/** Who opened a value comes before who produced it. */
+function resultText(result: Result, lists: readonly string[] | undefined, isBrief: boolean): string {
+  const { findings, readSearch, generations } = result;
+  const reads = readSearch === undefined ? [] : [readsText(findings.filter(hasReads), readSearch, isBrief)];
+  const produced = findings.filter(isOriginShown);
+  if (produced.length === 0) return reads.join('');
+  const only = soleFinding(produced, lists);
+  const all = problemsLast(produced);
+  const brief = (): string => (only ? findingSummary(only) : findingsSummary(all));
+  const full = (): string => (only ? findingText(only, generations) : findingRows(all, 'table'));
+  return [...reads, isBrief ? brief() : full()].join('\n') + uncheckedText(produced);
 }
 
 /** A list of digests gets a table even if it has one line. */
@@ -211,7 +190,37 @@ function requireAllFound(
     isCertain ? EXIT.unverified : EXIT.incomplete,
     `${open.length} of ${findings.length} not recorded as produced by this broker${period}${isCertain ? '' : ', but the search is inconclusive'}`,
     {
-      advice: `each broker has its own log, so list all in the client profile's \`controls\`. Attempts with a lost response have no signature digest: ${lastmile`audit query --kind key-use --performed unknown`} lists them`,
+      advice: open.every(hasReads)
+        ? ONLY_READS
+        : `each broker has its own log, so list all in the client profile's \`controls\`. Attempts with a lost response have no signature digest: ${lastmile`audit query --kind key-use --performed unknown`} lists them`,
     },
+  );
+}
+
+/** Exits with code 5 if a read may be missing, and otherwise with 4 if no value was opened. */
+function requireOpened(
+  context: CliContext,
+  findings: readonly JudgedFinding[],
+  { gaps, isFiltered }: ReadSearch,
+): void {
+  const all = findings.flatMap(({ reads }) => reads ?? []);
+  if (all.length === 0) return;
+  // A later `--since` closes no gap, because a rewrap in the gap can lead to a later read.
+  const advise = (): string[] => [];
+  if (all.some(({ verdict, doubts }) => verdict !== 'opened' && doubts.includes('gap'))) {
+    requireComplete(gaps, advise);
+  }
+  requireCompleteListing(context, gaps, all.length, advise);
+  const doubtful = all.filter(({ doubts }) => doubts.some((doubt) => doubt !== 'gap'));
+  if (doubtful.length > 0) {
+    throw new CliError(
+      EXIT.incomplete,
+      `reads may be missing for ${doubtful.length} of ${all.length} values`,
+    );
+  }
+  if (all.some(({ verdict }) => verdict === 'opened')) return;
+  throw new CliError(
+    EXIT.unverified,
+    `no value was opened${isFiltered ? ' by a request that matches the filters' : ''}`,
   );
 }

@@ -18,7 +18,9 @@ import { code, command, type Fields, fields, notice } from '../../document/build
 import type { Block, Document } from '../../document/document.ts';
 import { formatTime } from '../../document/format.ts';
 import { keyLink, viewLink, workloadLink } from '../../document/links.ts';
+import { windowBefore } from '../../investigation/impact/theft-window.ts';
 import { describeContext } from '../../investigation/query/entry-table.ts';
+import { TokenNames } from '../../investigation/query/token-names.ts';
 import { leafIn } from './entry-links.ts';
 import * as part from './parts.ts';
 import type { ViewRequest } from './view.ts';
@@ -40,7 +42,7 @@ const LABELS: Readonly<Partial<Record<Field, string>>> = {
   policy: 'Policy',
 };
 
-export async function entry({ log, params }: ViewRequest): Promise<Document> {
+export async function entry({ client, log, params }: ViewRequest): Promise<Document> {
   const leaf = leafIn(params, 'leaf');
   const origin = params.get('log') ?? undefined;
   const { entries, prunedBefore, logSize } = await part.entryAt(log, leaf, origin);
@@ -63,11 +65,19 @@ export async function entry({ log, params }: ViewRequest): Promise<Document> {
     { type: 'details', summary: 'All fields as JSON', text: JSON.stringify(found, null, 2) },
     command('Verify that the entry is in the signed log', show),
   ];
-  const sections = [{ blocks: [entryFields(found)] }, { title: 'Record', blocks: record }];
+  const sections = [
+    { blocks: [entryFields(found, await TokenNames.read({ log, client }))] },
+    { title: 'Record', blocks: record },
+  ];
   return { title, gaps: [], sections };
 }
 
-function fieldText(entry: Entry, name: Field): string {
+function fieldText(entry: Entry, name: Field, tokens: TokenNames): string {
+  if (name === 'token') {
+    return valuesOf(entry, name)
+      .map((serial) => tokens.nameOf(serial))
+      .join(', ');
+  }
   const text = valuesOf(entry, name).join(', ');
   return name === 'performed' ? performedText(text, entry.reason) : text;
 }
@@ -80,9 +90,12 @@ function policyAuthor({ kind, operation, decision, detail = {} }: Entry): string
   return isAnnounced(detail) ? `announced by ${author}` : author;
 }
 
-export function entryFields(entry: Entry): Block {
+/** @param more follows the caller and the key */
+export function entryFields(entry: Entry, tokens: TokenNames, more: Fields = []): Block {
   const values: (readonly [string, string])[] = [
-    ...Object.entries(LABELS).map(([name, label]) => [label, fieldText(entry, name as Field)] as const),
+    ...Object.entries(LABELS).map(
+      ([name, label]) => [label, fieldText(entry, name as Field, tokens)] as const,
+    ),
     ['Author', policyAuthor(entry)],
     ["Caller's claim", describeContext(entry.callerContext)],
     ['Input SHA-256', describeDigest(entry.input)],
@@ -94,7 +107,16 @@ export function entryFields(entry: Entry): Block {
     ['Outcome', part.outcomeBadge(entry)],
     ['Caller', workloadLink(entry.subject)],
     ...(entry.key ? [['Key', keyLink(entry.key)] as const] : []),
-    ...values.filter(([, text]) => text !== '').map(([label, text]) => [label, code(text)] as const),
+    ...more,
+    ...values
+      .filter(([, text]) => text !== '')
+      .map(
+        ([label, text]) =>
+          [
+            label,
+            code(text, label === LABELS.credential ? impactLink(entry, { credential: text }) : undefined),
+          ] as const,
+      ),
     ...evidenceFields(entry),
   ]);
 }
@@ -106,8 +128,12 @@ export function evidenceFields(entry: Entry): Fields {
       ['Evidence', [`${kind} from ${issuer}: `, code(`${sub ?? ''}`)]],
       ...Object.entries(claims).map(([name, value]) => {
         const measurement = claimSubject(`${issuer}`, name, `${value}`);
-        return [`Claim ${name}`, code(`${value}`, viewLink('/impact', { measurement }))] as const;
+        return [`Claim ${name}`, code(`${value}`, impactLink(entry, { measurement }))] as const;
       }),
     ],
   );
+}
+
+function impactLink({ time }: Entry, stolen: Readonly<Record<string, string>>): string {
+  return viewLink('/impact', { ...stolen, since: windowBefore(time) });
 }

@@ -1,93 +1,104 @@
-/** Traces an uploaded file or signature to the workload that signed it. */
+/** Shows the verdict of `audit find` for an uploaded file: who signed it, or who opened it. */
 
-import { textsOf } from '../../../audit/history/verdict.ts';
+import { gapText } from '../../../audit/history/gap-advice.ts';
+import { History } from '../../../audit/history/history.ts';
+import { claimOf, textsOf, verdictOf } from '../../../audit/history/verdict.ts';
 import { logsOf } from '../../../audit/query/multi-log.ts';
-import { CliError } from '../../../common/errors/cli-error.ts';
-import { askForPage } from '../../document/activity.ts';
-import { code, notice } from '../../document/builders.ts';
-import type { Block, Document, Section } from '../../document/document.ts';
-import { EXPLANATIONS, VERDICT_LABELS } from '../../investigation/find/findings-text.ts';
-import { type Finding, lookUp } from '../../investigation/find/lookup.ts';
-import { ofDigests, type SearchItem, signatureItems } from '../../investigation/find/search-items.ts';
+import type { LogQueries } from '../../../audit/query/queries.ts';
+import { code, type Fields, joined, notice, paragraph } from '../../document/builders.ts';
+import type { Block, Document, Section, Tone } from '../../document/document.ts';
+import type { Attribution } from '../../investigation/find/attribution.ts';
+import { type Found, findItems } from '../../investigation/find/find-items.ts';
+import { approversText, type JudgedFinding, verdictText } from '../../investigation/find/findings-text.ts';
+import { hasReads, isOriginShown } from '../../investigation/find/reads/reads-summary.ts';
+import type { SearchItem } from '../../investigation/find/search-items.ts';
+import { TokenNames } from '../../investigation/query/token-names.ts';
 import { entryFields } from './entry.ts';
+import { readSections, sentenceCase } from './find-reads.ts';
 import { entryTable } from './parts.ts';
-import type { Upload } from './upload.ts';
 import type { ViewRequest } from './view.ts';
 
 const LABEL =
-  'Drop or choose a signed file or package, signature, JWT, DSSE envelope or certificate. Only digests leave this machine.';
-const TOO_LARGE =
-  'the file is too large to be read as a signature, so it was searched for only as signed content';
-
+  'Drop or choose a signed file, signature, JWT or certificate. For a ciphertext or exported rows, the answer is who opened them. Only digests leave this machine.';
 const FILE = { name: 'file', label: LABEL, input: 'file' } as const;
+const NO_APPROVAL = 'nobody: this use cites no approval';
 
 export const UPLOAD_FORM: Section = {
   title: 'Who signed this?',
   blocks: [{ type: 'form', action: '/find', submit: 'Find the signer', fields: [FILE] }],
 };
 
-export async function find({ log, upload }: ViewRequest): Promise<Document> {
-  if (!upload?.name)
-    return { title: 'Search', subtitle: 'Choose a file first', gaps: [], sections: [UPLOAD_FORM] };
-  const { signatures, notes } = signaturesOf(upload);
-  const sought = [ofDigests(upload.name, upload.digests), ...signatures];
-  const answer = await askForPage(log, {}, (all) => lookUp(all, sought, {}));
-  const [file, ...signed] = answer.found.findings;
-  // Any binary file could be a bare signature, so report signatures only if one matches or the format is certain.
-  const isSignature =
-    signed.some(({ count }) => count > 0) ||
-    signatures.some(({ input, verifyWith }) => input.length > 0 || verifyWith !== undefined);
-  const results = isSignature ? [...signed, ...(file!.count > 0 ? [file!] : [])] : [file!];
-  const gaps = [...textsOf(answer.gaps), ...(file!.count > 0 ? [] : notes)];
-  const scope = logsOf(log)[0]?.address ? 'cluster' : 'broker';
+export async function find({ client, log, upload, params }: ViewRequest): Promise<Document> {
+  if (upload === undefined) {
+    return formPage(
+      params.has('upload') ? 'The console no longer has that file. Choose it again' : 'Choose a file first',
+    );
+  }
+  if ('problem' in upload) return formPage('The file was not searched for', upload.problem);
+  const { item } = upload;
+  const { findings, gaps, readSearch } = await findFile(log, item);
+  const tokens = await TokenNames.read({ log, client });
+  const allGaps = [...gaps, ...(readSearch?.gaps ?? [])];
+  const isAbsent = findings.some(
+    ({ verdict, reads }) => verdict === 'not-found' || reads?.verdict === 'inconclusive',
+  );
+  const { blocking, noted } = verdictOf(allGaps, claimOf(isAbsent ? 0 : findings.length));
+  const notes = noted.map((gap) => paragraph(['Note: ', gapText(gap)]));
   return {
-    title: 'Signer',
-    subtitle: [code(upload.name), ', searched for in the whole log'],
-    gaps,
+    title: readSearch === undefined ? 'Signer' : 'Readers',
+    subtitle: [code(item.name), ', searched for in the whole log'],
+    gaps: textsOf(blocking),
     sections: [
-      ...results.map((one) => ({
-        title: one.name,
-        blocks: resultOf(one, gaps.length === 0, scope, signatures[signed.indexOf(one)]?.verifyWith),
-      })),
+      ...(readSearch === undefined ? [] : readSections(findings.filter(hasReads), readSearch, item.nulls)),
+      ...findings.filter(isOriginShown).map((one) => ({ title: one.name, blocks: resultOf(one, tokens) })),
+      ...(notes.length === 0 ? [] : [{ blocks: notes }]),
       UPLOAD_FORM,
     ],
   };
 }
 
-function signaturesOf({ name, bytes }: Upload): { signatures: SearchItem[]; notes: string[] } {
-  if (bytes === undefined) return { signatures: [], notes: [TOO_LARGE] };
-  const skipped: string[] = [];
-  try {
-    const signatures = signatureItems(bytes, name, (item) =>
-      skipped.push(`${item} has no signature and is skipped`),
-    );
-    const unread = signatures.filter(({ isUnreadable }) => isUnreadable).flatMap(({ doubt }) => doubt ?? []);
-    return { signatures, notes: signatures.length > 0 ? [...skipped, ...unread] : [] };
-  } catch (error) {
-    if (!(error instanceof CliError)) throw error;
-    return { signatures: [], notes: [`it cannot be read as a signature: ${error.message}`] };
-  }
+function formPage(subtitle: string, problem?: string): Document {
+  const failure = problem === undefined ? [] : [{ blocks: [notice('bad', problem)] }];
+  return { title: 'Search', subtitle, gaps: [], sections: [...failure, UPLOAD_FORM] };
 }
 
-function resultOf(
-  { verdict, count, entries }: Finding,
-  isComplete: boolean,
-  scope: string,
-  verifyWith?: string,
-): Block[] {
+/** Where `audit find --file` advises `--signature`, the console takes that step itself. */
+async function findFile(log: LogQueries, item: SearchItem): Promise<Found> {
+  const history = new History(logsOf(log));
+  const search = { within: {}, hasBrokers: true, include: 'query it with --directory DIR' };
+  const found = await findItems(history, { ...search, sought: [item] });
+  if (item.signatures === undefined || found.findings[0]?.verdict !== 'signature-only') return found;
+  return await findItems(history, { ...search, sought: item.signatures });
+}
+
+function resultOf(finding: JudgedFinding, tokens: TokenNames): Block[] {
+  const { verdict, isConclusive, count, entries, attributions, uncheckedContent } = finding;
   if (verdict === 'not-found') {
-    const text = isComplete
-      ? `Not found: this ${scope} has no record of producing or signing it.`
-      : `Not found, but the search was incomplete, so this ${scope} may still have produced or signed it.`;
-    return [notice(isComplete ? 'bad' : 'warning', text)];
+    const text = isConclusive
+      ? 'Not found: the audit log has no record of producing or signing it.'
+      : 'Inconclusive: no entry matches, but the search was incomplete, so a broker may still have produced or signed it.';
+    return [notice(toneOf(finding), text)];
   }
-  const label = VERDICT_LABELS[verdict];
   const repeats = count > entries.length ? ' The first entry of each workload, key and outcome follows.' : '';
-  const text = `${label[0]!.toUpperCase()}${label.slice(1).toLowerCase()}${EXPLANATIONS[verdict]}.${repeats}`;
-  const details = entries.length > 1 ? entryTable(entries, '') : entries.map(entryFields);
-  if (verifyWith !== undefined) {
-    const unchecked = `This ${scope} produced the signature, but the content was not checked. To check it: `;
-    return [notice('warning', [unchecked, code(verifyWith)]), ...details];
-  }
-  return [notice(verdict === 'made' ? 'good' : verdict === 'claimed' ? 'warning' : 'bad', text), ...details];
+  const check = uncheckedContent ? [' To check the content: ', code(uncheckedContent.verifyWith)] : '';
+  const approvers = new Map(entries.map((entry, i) => [entry, approversText(attributions[i])]));
+  const details =
+    entries.length > 1
+      ? entryTable(entries, '', { 'Approved by': (entry) => approvers.get(entry) || 'nobody' })
+      : entries.map((entry) => entryFields(entry, tokens, attributionFields(attributions[0])));
+  return [notice(toneOf(finding), [`${sentenceCase(verdictText(finding))}.${repeats}`, check]), ...details];
+}
+
+function toneOf({ verdict, isConclusive }: JudgedFinding): Tone {
+  if (verdict === 'made') return 'good';
+  if (verdict === 'claimed') return 'warning';
+  return isConclusive ? 'bad' : 'warning';
+}
+
+function attributionFields(attribution: Attribution | undefined): Fields {
+  const commits = [...new Set(attribution?.commits.map(({ commit }) => commit))];
+  const approved: Fields = [['Approved by', approversText(attribution) || NO_APPROVAL]];
+  return commits.length === 0
+    ? approved
+    : [...approved, ['Commit', joined(commits.map((commit) => code(commit)))]];
 }

@@ -1,52 +1,64 @@
-/** Reads a form with one file (RFC 7578) as a stream, so that a file of any size needs little memory. */
+/** Sends a file from the browser as a request's body, and reads it as `audit find --file` does. */
 
-import { createHash } from 'node:crypto';
-import { HASHES, MAX_SIGNATURE_FILE_BYTES } from '../../investigation/find/search-items.ts';
+import { randomUUID } from 'node:crypto';
+import { type FileHandle, open, unlink } from 'node:fs/promises';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { ofOpenFile, type SearchItem } from '../../investigation/find/search-items.ts';
 
-export interface Upload {
-  /** Empty if no file was chosen. */
-  readonly name: string;
-  readonly digests: readonly Buffer[];
-  /** Undefined if the file is too large to be a signature. */
-  readonly bytes: Buffer | undefined;
+/** Holds digests, but nothing of the file's content. */
+export type Upload = { readonly name: string } & (
+  | { readonly item: SearchItem }
+  | { readonly problem: string }
+);
+
+export const UPLOAD_TYPE = 'application/octet-stream';
+
+export const UPLOAD_SCRIPT: string = `
+for (const input of document.querySelectorAll('input[type=file]')) {
+  const { form } = input;
+  const button = form.querySelector('button');
+  const status = form.appendChild(document.createElement('p'));
+  status.role = 'status';
+  const send = async (files) => {
+    if (button.disabled) return;
+    if (files.length !== 1) { status.textContent = 'Choose one file.'; return; }
+    button.disabled = true;
+    status.textContent = 'Reading the file…';
+    const headers = { 'content-type': '${UPLOAD_TYPE}', prefer: 'return=minimal' };
+    const address = form.action + '?' + new URLSearchParams({ name: files[0].name });
+    const reply = await fetch(address, { method: 'POST', headers, body: files[0] }).catch(() => undefined);
+    button.disabled = false;
+    status.textContent = reply?.redirected ? '' : 'It was not sent. Check that it is a file, and that the console is still running.';
+    if (reply?.redirected) location.assign(reply.url);
+  };
+  form.onsubmit = (event) => { event.preventDefault(); send(input.files); };
+  form.ondragover = (event) => { event.preventDefault(); form.classList.add('dragging'); };
+  form.ondragleave = () => form.classList.remove('dragging');
+  form.ondrop = (event) => { event.preventDefault(); form.ondragleave(); send(event.dataTransfer.files); };
+}`;
+
+/** Spools the body to disk, because the signatures in a package can be anywhere in it. */
+export async function readUpload(name: string, body: AsyncIterable<Uint8Array>): Promise<Upload> {
+  try {
+    await using spool = await namelessFile();
+    for await (const chunk of body) await spool.writeFile(chunk);
+    return { name, item: await ofOpenFile(name, spool) };
+  } catch (error) {
+    const { code, syscall } = error as NodeJS.ErrnoException;
+    if (code === 'ECONNRESET') return { name, problem: `The upload of ${name} was interrupted.` };
+    if (syscall === undefined) throw error;
+    return {
+      name,
+      problem: `${name} could not be stored in ${tmpdir()} (${code}). Start the console with another TMPDIR.`,
+    };
+  }
 }
 
-const MAX_HEADER_BYTES = 16_384;
-
-/** Returns undefined unless the body is a complete form with exactly one part. Always reads the whole body. */
-export async function readUpload(body: AsyncIterable<Buffer>, contentType = ''): Promise<Upload | undefined> {
-  const boundary = /^multipart\/form-data;.*\bboundary="?([^";]{1,70})/i.exec(contentType)?.[1];
-  const delimiter = `\r\n--${boundary}`;
-  const end = `${delimiter}--\r\n`;
-  const hashes = HASHES.map((name) => createHash(name));
-  const kept: Buffer[] = [];
-  let header: string | undefined;
-  let pending = Buffer.alloc(0);
-  let size = 0;
-  let isValid = boundary !== undefined;
-  for await (const chunk of body) {
-    if (!isValid) continue;
-    pending = Buffer.concat([pending, chunk]);
-    if (header === undefined) {
-      const at = pending.indexOf('\r\n\r\n');
-      isValid = at >= 0 || pending.length < MAX_HEADER_BYTES;
-      if (at < 0) continue;
-      header = pending.toString('utf8', 0, at);
-      pending = pending.subarray(at + 4);
-    }
-    // Hold back the bytes that may be the closing delimiter. An earlier delimiter starts a second part.
-    const content = pending.subarray(0, Math.max(0, pending.length - end.length));
-    const at = pending.indexOf(delimiter);
-    isValid = at < 0 || at >= content.length;
-    pending = pending.subarray(content.length);
-    for (const hash of hashes) hash.update(content);
-    size += content.length;
-    if (size <= MAX_SIGNATURE_FILE_BYTES) kept.push(content);
-  }
-  if (!isValid || header === undefined || pending.toString() !== end) return undefined;
-  return {
-    name: /; filename="([^"]*)"/.exec(header)?.[1] ?? '',
-    digests: hashes.map((hash) => hash.digest()),
-    bytes: size <= MAX_SIGNATURE_FILE_BYTES ? Buffer.concat(kept) : undefined,
-  };
+/** The system frees the file when it is closed, however the process ends. */
+async function namelessFile(): Promise<FileHandle> {
+  const path = join(tmpdir(), `lastmile-upload-${randomUUID()}`);
+  const file = await open(path, 'wx+', 0o600);
+  await unlink(path);
+  return file;
 }

@@ -18,7 +18,7 @@ export interface ViewRequest {
   /** From `period=7d`, or `since` and `until`. Defaults to the last 24 hours. */
   readonly period: ClosedPeriod;
   readonly params: URLSearchParams;
-  /** The file of a posted form. */
+  /** The file that the parameter `upload` names, if the console still has it. */
   readonly upload?: Upload | undefined;
 }
 

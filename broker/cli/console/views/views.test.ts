@@ -2,6 +2,7 @@
 
 import { execFileSync } from 'node:child_process';
 import { hash } from 'node:crypto';
+import { Readable } from 'node:stream';
 import { afterEach, beforeEach, expect, it } from 'vitest';
 import { AgedLog, signatureDraft } from '../../../../test/fakes/audit/aged-log.ts';
 import { AuditLogFixture, draftOf } from '../../../../test/fakes/audit/audit-log-fixture.ts';
@@ -17,6 +18,7 @@ import { gatherPeriod } from '../../reports/periodic/periodic.ts';
 import { tidyParameters } from '../parameters.ts';
 import { ROUTES } from '../routes.ts';
 import { periodOf } from './period.ts';
+import { readUpload } from './upload.ts';
 
 const API = 'spiffe://example.org/api';
 const PCR = 'ab'.repeat(24);
@@ -46,7 +48,7 @@ beforeEach(async () => {
 });
 afterEach(() => fixture.close());
 
-function show(address, coverage = {}, upload?) {
+async function show(address, coverage = {}, upload?) {
   const queries = log.reader.queries({});
   const call = async (name, { id = '' }) => {
     if (answers[name] === undefined)
@@ -64,16 +66,12 @@ function show(address, coverage = {}, upload?) {
     },
     period: periodOf(params, fixture.clock.now() + 1),
     params,
-    upload,
+    upload: await upload,
   });
 }
 
 const text = async (...args: Parameters<typeof show>) => renderMarkdown(await show(...args));
-const fileOf = (content: string | Buffer) => ({
-  name: 'a.bin',
-  bytes: Buffer.from(content),
-  digests: [hash('sha256', content, 'buffer')],
-});
+const fileOf = (content: string | Buffer) => readUpload('a.bin', Readable.from([Buffer.from(content)]));
 
 /** Returns every object in a document. */
 function partsOf(value) {

@@ -6,10 +6,12 @@ import { evidenceOf, valuesOf } from '../../../audit/query/dimensions.ts';
 import { originOf } from '../../../audit/query/multi-log.ts';
 import { lastmile } from '../../../common/command-hint.ts';
 import { csvRecord, fields, printable, table } from '../../shared/output.ts';
+import type { Approvers } from '../query/approvers.ts';
 import { emergencyText, isEmergencyUse } from '../query/emergency.ts';
 import { describeContext } from '../query/entry-table.ts';
 import type { Attribution } from './attribution.ts';
 import type { Finding, Verdict } from './lookup.ts';
+import type { Reads } from './reads/reads.ts';
 
 /** `detail` of `software-generation` entries, by `generationId`. */
 export type Generations = Readonly<Record<string, Entry['detail']>>;
@@ -26,16 +28,17 @@ export const VERDICT_LABELS: Readonly<Record<Verdict, string>> = {
   'other-content': 'OTHER CONTENT',
   attempted: 'ATTEMPTED',
   'not-found': 'NOT FOUND',
+  'not-opened': 'not opened',
+  inconclusive: 'INCONCLUSIVE',
+  opened: 'OPENED',
 };
 
-export const EXPLANATIONS: Readonly<Record<Verdict, string>> = {
-  made: '',
+const EXPLANATIONS: Readonly<Partial<Record<Verdict, string>>> = {
   claimed: ': the broker signed a digest that the caller says it derived from this file',
   'signature-only': ': this broker produced a signature in this file, but the content was not checked',
   'data-key-only': ": this broker wrapped the envelope's data key, but the content was not checked",
   'other-content': ": this broker produced the signature, but not over the file's content",
   attempted: ': a token may have signed this content, but the broker released no signature',
-  'not-found': '',
 };
 
 export interface JudgedFinding extends Finding {
@@ -45,6 +48,10 @@ export interface JudgedFinding extends Finding {
   readonly attributions: readonly Attribution[];
   /** Present if the signature came out of a signed file, which may have changed since. */
   readonly uncheckedContent?: { readonly verifyWith: string };
+  /** Present for a ciphertext or an envelope. */
+  readonly reads?: Reads;
+  /** A record's `id`. */
+  readonly id?: string | undefined;
 }
 
 export function labelOf({ verdict, isConclusive, uncheckedContent }: JudgedFinding): string {
@@ -81,7 +88,7 @@ const COLUMNS = [
 ];
 
 /** These follow the others, and appear only if a row has a value. */
-const OPTIONAL_COLUMNS = ['origin', 'approvers', 'commit', 'content'] as const;
+const OPTIONAL_COLUMNS = ['origin', 'approvers', 'commit', 'content', 'reads'] as const;
 
 function rowsOf(finding: JudgedFinding, format: 'table' | 'csv') {
   const { verdict, name, count, entries, attributions, uncheckedContent } = finding;
@@ -95,11 +102,12 @@ function rowsOf(finding: JudgedFinding, format: 'table' | 'csv') {
       commit: [...new Set(attributions[i]?.commits.map(({ commit }) => commit))].join(' '),
       // In a table, the label says so.
       content: format === 'csv' && uncheckedContent ? 'not checked' : '',
+      reads: format === 'csv' ? (finding.reads?.verdict ?? '') : '',
     };
   });
 }
 
-export function approversText(attribution: Attribution | undefined): string {
+export function approversText(attribution: Approvers | undefined): string {
   const { approvers = [], unreadVotes = [] } = attribution ?? {};
   return [...approvers, ...unreadVotes.map((leaf) => `unknown (you cannot read entry ${leaf})`)].join(', ');
 }
@@ -117,7 +125,11 @@ export function findingRows(findings: readonly JudgedFinding[], format: 'table' 
 }
 
 export function headingOf(finding: JudgedFinding): string {
-  return `${printable(finding.name)}: ${labelOf(finding)}${EXPLANATIONS[finding.verdict]}`;
+  return `${printable(finding.name)}: ${verdictText(finding)}`;
+}
+
+export function verdictText(finding: JudgedFinding): string {
+  return labelOf(finding) + (EXPLANATIONS[finding.verdict] ?? '');
 }
 
 export function findingText(finding: JudgedFinding, generations: Generations): string {

@@ -1,7 +1,7 @@
 /** Gives the readers of signed files access by offset to a file, or to what was kept of a pipe. */
 
 import { readSync } from 'node:fs';
-import { open, stat } from 'node:fs/promises';
+import { type FileHandle, open, stat } from 'node:fs/promises';
 import { resolve } from 'node:path';
 import { cannotRead } from '../../input/files.ts';
 import type { CliContext } from '../../shared/context.ts';
@@ -17,18 +17,31 @@ export async function isRegularFile(context: CliContext, file: string): Promise<
 }
 
 /** @param file a regular file */
-export async function signedFileAt(context: CliContext, file: string): Promise<SignedFile | undefined> {
+export async function withFile<T>(
+  context: CliContext,
+  file: string,
+  use: (handle: FileHandle) => Promise<T>,
+): Promise<T> {
   try {
     await using handle = await open(resolve(context.cwd, file));
-    const read = (at: number, length: number) => {
-      const bytes = Buffer.alloc(length);
-      return bytes.subarray(0, readSync(handle.fd, bytes, 0, length, at));
-    };
-    return signedFileIn({ size: (await handle.stat()).size, read });
+    return await use(handle);
   } catch (cause) {
     if ((cause as NodeJS.ErrnoException).syscall === undefined) throw cause;
     throw cannotRead(file, cause);
   }
+}
+
+export async function bytesAt(handle: FileHandle): Promise<FileBytes> {
+  const read = (at: number, length: number): Buffer => {
+    const bytes = Buffer.alloc(length);
+    return bytes.subarray(0, readSync(handle.fd, bytes, 0, length, at));
+  };
+  return { size: (await handle.stat()).size, read };
+}
+
+/** @param file a regular file */
+export function signedFileAt(context: CliContext, file: string): Promise<SignedFile | undefined> {
+  return withFile(context, file, async (handle) => signedFileIn(await bytesAt(handle)));
 }
 
 /** Keeps the first `limit` bytes of a stream, and enough of its end to recognise a format. */

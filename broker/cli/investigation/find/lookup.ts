@@ -17,6 +17,10 @@ export const VERDICTS = [
   'other-content',
   'attempted',
   'not-found',
+  // These answer a search for reads, and `lookUp` never gives them.
+  'not-opened',
+  'inconclusive',
+  'opened',
 ] as const;
 export type Verdict = (typeof VERDICTS)[number];
 
@@ -76,7 +80,7 @@ export async function lookUp(
 
 function digestsIn(item: SearchItem, name: (typeof SEARCHED)[number]): readonly string[] {
   if (name !== 'output') return item[name];
-  return [item.output, item.embedded ?? [], item.wrappedKey ?? []].flat();
+  return [item.output, item.embedded ?? [], item.stored?.digests ?? []].flat();
 }
 
 function* batchesOf<T extends { readonly item: SearchItem }>(all: readonly T[]): Generator<T[]> {
@@ -115,7 +119,7 @@ function verdictOf(sought: SearchItem, entry: Entry): Verdict {
   if (hasInput || valuesOf(entry, 'artifact').some((digest) => sought.artifact.includes(digest))) {
     return contentVerdict(sought, entry, hasInput);
   }
-  if (sought.wrappedKey === output) return 'data-key-only';
+  if (sought.stored?.digests.includes(output)) return 'data-key-only';
   return sought.embedded?.includes(output) ? 'signature-only' : 'not-found';
 }
 

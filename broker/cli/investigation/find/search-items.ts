@@ -1,9 +1,9 @@
 /** Converts the arguments of `audit find` to the digests that the audit log records. */
 
 import { createHash, hash } from 'node:crypto';
+import type { FileHandle } from 'node:fs/promises';
 import { ByteSource } from '../../../client/envelope/byte-source.ts';
-import { MAX_CIPHERTEXT_BYTES, readHeader } from '../../../client/envelope/envelope.ts';
-import { EnvelopeError } from '../../../client/envelope/frames.ts';
+import { MAX_CIPHERTEXT_BYTES } from '../../../client/envelope/envelope.ts';
 import { lastmileLine } from '../../../common/command-hint.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import { InputFileError } from '../../../common/text/decode.ts';
@@ -14,7 +14,9 @@ import { parseGivenDigest } from '../../proof/given-digest.ts';
 import type { CliContext } from '../../shared/context.ts';
 import { printable, write } from '../../shared/output.ts';
 import { digestBytes } from '../query/digests.ts';
-import { isRegularFile, KeptStream, MAX_PIPE_BYTES, signedFileAt } from './input-file.ts';
+import { bytesAt, isRegularFile, KeptStream, MAX_PIPE_BYTES, signedFileAt, withFile } from './input-file.ts';
+import { type StoredRow, type StoredRows, storedRowsIn } from './reads/stored-rows.ts';
+import { type StoredValue, storedValueOf } from './reads/stored-value.ts';
 import { digestsOf, signaturesIn } from './signature-file.ts';
 import { bytesOf, type FileBytes, MIB } from './signed-files/reader.ts';
 import {
@@ -32,13 +34,17 @@ export interface SearchItem {
   /** If true, only a match on `output` counts, and `input` is the content that the signature claims to cover. */
   readonly isSignature: boolean;
   /** Why a miss proves nothing, such as an unknown format. */
-  readonly doubt?: string;
-  /** The file has a known format, and may carry a signature that could not be read. */
-  readonly isUnreadable?: boolean;
+  readonly doubt?: string | undefined;
   /** For a file: the `output` values of the signatures inside it, which say nothing about its content. */
   readonly embedded?: readonly string[];
-  /** For an envelope: the `output` value of its wrapped key, which is the only part that the broker sees. */
-  readonly wrappedKey?: string;
+  /** For a signature, JWT or certificate that is given as a file: the items that `--signature` would read from it. */
+  readonly signatures?: readonly SearchItem[];
+  /** Set if the file is one binary ciphertext or envelope. */
+  readonly stored?: StoredValue;
+  /** Set if the file has ciphertexts as text or records. */
+  readonly rows?: readonly StoredRow[];
+  /** The records that are not in `rows`, because their ciphertext is NULL. */
+  readonly nulls?: number | undefined;
   /** The command that checks the content, if the item's signatures were taken out of a signed file. */
   readonly verifyWith?: string;
   readonly input: readonly string[];
@@ -55,8 +61,8 @@ interface SearchItemFlags extends ListFlags {
 
 const IMAGE_PREFIX = /^[^\s@]+@(?=sha\d+:)/;
 
-export const HASHES: readonly string[] = ['sha256', 'sha384', 'sha512'];
-export const MAX_SIGNATURE_FILE_BYTES: number = 4 * MIB;
+const HASHES: readonly string[] = ['sha256', 'sha384', 'sha512'];
+const MAX_SIGNATURE_FILE_BYTES = 4 * MIB;
 
 /** @throws CliError with exit code 2 for invalid input, or if no item is given */
 export async function readSearchItems(context: CliContext, flags: SearchItemFlags): Promise<SearchItem[]> {
@@ -80,7 +86,7 @@ function asInput(digest: Buffer): string {
   return digest.length === 32 ? digest.toString('base64url') : sha256Text(digest);
 }
 
-export function ofDigests(name: string, digests: readonly Buffer[]): SearchItem {
+function ofDigests(name: string, digests: readonly Buffer[]): SearchItem {
   const input = digests.map(asInput);
   return {
     name,
@@ -111,7 +117,7 @@ async function ofSignatures(context: CliContext, file: string): Promise<SearchIt
   return signatures;
 }
 
-export function signatureItems(bytes: Buffer, file: string, onLeftOut: (item: string) => void): SearchItem[] {
+function signatureItems(bytes: Buffer, file: string, onLeftOut: (item: string) => void): SearchItem[] {
   const signed = signedFileIn(bytesOf(bytes));
   if (signed === undefined) return plainItems(bytes, file, onLeftOut);
   const others = mayHaveOtherBlocks(signed) ? plainItems(bytes, file, onLeftOut) : [];
@@ -152,74 +158,98 @@ function signerItems(signed: SignedFile, file: string): SearchItem[] {
       verifyWith: verifyCommand(signature, file),
     }),
   );
-  if (problem !== undefined) return [...items, { ...empty, ...unreadable(signed, file) }];
+  if (problem !== undefined) return [...items, { ...empty, doubt: unreadableText(signed, file) }];
   if (items.length > 0) return items;
   return [
     { ...empty, doubt: `${file} is ${format} without a signature: give its detached signature, or --file` },
   ];
 }
 
-function unreadable(
-  { format, problem }: SignedFile,
-  file: string,
-): Pick<SearchItem, 'doubt' | 'isUnreadable'> {
-  return {
-    doubt: `${file} is ${format}, and its signatures could not all be read: ${problem}`,
-    isUnreadable: true,
-  };
+function unreadableText({ format, problem }: SignedFile, file: string): string {
+  return `${file} is ${format}, and its signatures could not all be read: ${problem}`;
 }
 
-/** Searches for the file's digests, and for the signatures inside it, so that a signed file is not called foreign. */
 async function ofFile(context: CliContext, file: string): Promise<SearchItem> {
-  const isRegular = await isRegularFile(context, file);
-  const kept = new KeptStream(isRegular ? MAX_SIGNATURE_FILE_BYTES : MAX_PIPE_BYTES);
-  const source = openInput(context, file);
-  const wrappedKey = await wrappedKeyDigest(await source.peek(MAX_CIPHERTEXT_BYTES));
-  const hashes = HASHES.map((name) => createHash(name));
-  for (let chunk = await source.read(MIB); chunk.length > 0; chunk = await source.read(MIB)) {
-    for (const one of hashes) one.update(chunk);
-    kept.add(chunk);
+  if (await isRegularFile(context, file)) {
+    return await withFile(context, file, (handle) => ofOpenFile(file, handle));
   }
+  const kept = new KeptStream(MAX_PIPE_BYTES);
+  return await ofContent(file, openInput(context, file), kept, (chunk) => kept.add(chunk));
+}
+
+/** Reads a regular file of any size, as `--file` does. */
+export async function ofOpenFile(name: string, handle: FileHandle): Promise<SearchItem> {
+  const source = new ByteSource(handle.createReadStream({ start: 0, autoClose: false }));
+  return await ofContent(name, source, await bytesAt(handle));
+}
+
+/**
+ * Searches for the file's digests, and for the signatures and ciphertexts inside it, so that it is not called foreign.
+ * @param bytes read only after `source` has ended
+ */
+async function ofContent(
+  name: string,
+  source: ByteSource,
+  bytes: FileBytes,
+  onChunk?: (chunk: Buffer) => void,
+): Promise<SearchItem> {
+  const hashes = HASHES.map((algorithm) => createHash(algorithm));
+  const next = async (): Promise<Buffer | undefined> => {
+    const chunk = await source.read(MIB);
+    for (const one of hashes) one.update(chunk);
+    onChunk?.(chunk);
+    return chunk.length === 0 ? undefined : chunk;
+  };
+  const start = await source.peek(MAX_CIPHERTEXT_BYTES);
+  const stored = await storedValueOf(start);
+  const { rows, nulls, doubt }: StoredRows =
+    stored === undefined ? await storedRowsIn(name, start, next) : {};
+  let rest = await next();
+  while (rest !== undefined) rest = await next();
   const item = ofDigests(
-    file,
+    name,
     hashes.map((one) => one.digest()),
   );
-  if (wrappedKey !== undefined) return { ...item, wrappedKey };
-  const signed = isRegular ? await signedFileAt(context, file) : signedFileIn(kept);
-  if (signed === undefined) return { ...item, ...documentSignatures(kept, file) };
+  if (stored !== undefined) return { ...item, stored };
+  if (rows !== undefined) return { ...item, rows, nulls };
+  return { ...item, doubt, ...embeddedSignatures(bytes, name) };
+}
+
+type Embedded = Pick<SearchItem, 'embedded' | 'verifyWith' | 'signatures' | 'doubt'>;
+
+function embeddedSignatures(bytes: FileBytes, file: string): Embedded {
+  const signed = signedFileIn(bytes);
+  if (signed === undefined) return documentSignatures(bytes, file);
   const [first] = signed.signatures;
   return {
-    ...item,
     embedded: signed.signatures.flatMap(({ forms }) => forms.flatMap(digestsOf)),
     ...(first && { verifyWith: verifyCommand(first, file) }),
-    ...(signed.problem !== undefined && unreadable(signed, file)),
+    ...(signed.problem !== undefined && { doubt: unreadableText(signed, file) }),
   };
 }
 
-/** Returns undefined unless `start` has an envelope's whole header. */
-async function wrappedKeyDigest(start: Buffer): Promise<string | undefined> {
+/** Covers the other files that `--signature` reads: signatures, JWS, DSSE, certificates, CRLs and clear-signed text. */
+function documentSignatures(bytes: FileBytes, file: string): Embedded {
+  if (bytes.size > MAX_SIGNATURE_FILE_BYTES) return {};
   try {
-    const header = await readHeader(ByteSource.of(start));
-    return header && sha256Text(header.wrapped);
-  } catch (error) {
-    if (error instanceof EnvelopeError) return undefined;
-    throw error;
-  }
-}
-
-/** Covers the documents whose content `--signature` checks: JWS, DSSE, certificates, CRLs and clear-signed text. */
-function documentSignatures(kept: FileBytes, file: string): Pick<SearchItem, 'embedded' | 'verifyWith'> {
-  if (kept.size > MAX_SIGNATURE_FILE_BYTES) return {};
-  try {
-    const items = plainItems(kept.read(0, kept.size), file).filter(({ input }) => input.length > 0);
-    if (items.length === 0 || items.length > MAX_SIGNATURES) return {};
+    const signatures = plainItems(bytes.read(0, bytes.size), file);
+    if (signatures.length === 0) return {};
+    if (signatures.length > MAX_SIGNATURES) return manySignatures(signatures, file);
     const verifyWith = lastmileLine`audit find --signature ${filePath(file)}`;
-    return { embedded: items.flatMap(({ output }) => output), verifyWith };
+    return { embedded: signatures.flatMap(({ output }) => output), verifyWith, signatures };
   } catch (error) {
     // Any file may be signed content, also one that looks like a damaged document.
     if (error instanceof CliError || error instanceof InputFileError) return {};
     throw error;
   }
+}
+
+/** Any list of long words could be signatures, but only a document has content. */
+function manySignatures(signatures: readonly SearchItem[], file: string): Embedded {
+  if (signatures.every(({ input }) => input.length === 0)) return {};
+  return {
+    doubt: `${file} has over ${MAX_SIGNATURES} signatures, which were not searched for: give it as --signature`,
+  };
 }
 
 const isDigest = (text: string): boolean => digestBytes(text.replace(IMAGE_PREFIX, '')) !== undefined;

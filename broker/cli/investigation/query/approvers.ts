@@ -64,7 +64,7 @@ function votesIn(entry: Entry): number[] {
 }
 
 /** Reads neighbours in one page, and skips from its end to the next wanted leaf. */
-async function entriesAt(
+export async function entriesAt(
   log: LogQueries,
   filter: Filter,
   leaves: readonly number[],
