@@ -171,7 +171,7 @@ test('an approver finds a grant that they voted for, sees its spent uses, and st
   await site.says('2 of 5 uses spent', '#approval-status');
   await savePictures(site.page, 'grant-in-use');
   await site.reject('the job is over');
-  await site.says(/Rejected\..*2 of 5/);
+  await site.says(/Rejected.*2 of 5/);
   expect((await site.seen(id)).state).toBe('rejected');
 });
 
@@ -195,6 +195,20 @@ test('a request that repeats a rejected one is marked in the list, and shows the
   await site.says('This repeats a rejected request', '#decision');
   expect(await overflowing(page)).toEqual([]);
   await savePictures(page, 'repeated');
+});
+
+test('the rejection of a similar request is folded, and stays open through a refresh', async () => {
+  const { requester, ...asked } = site.requirement('pay 13');
+  await rejectAsAlice(await site.broker.ask({ ...asked, requester }), 'wrong amount');
+  site.broker.now += MINUTE;
+  const id = await site.broker.ask(site.requirement('pay 14', { requester }));
+  await site.signInAt(id);
+  expect(await site.page.locator('#repeat-warning:visible, .rejection:visible').count()).toBe(0);
+  await site.page.getByText('Rejections of similar requests').click();
+  await site.voteAs(id, 0);
+  await site.tickUntil('#approval-status', '1 of 2');
+  expect(await site.page.getByText('wrong amount').isVisible()).toBe(true);
+  await savePictures(site.page, 'similar');
 });
 
 describe('enrolment', () => {

@@ -133,25 +133,31 @@ function drawState({ detail, request }: CheckedRequest, isKnown: boolean): void 
   fill('approval-votes', ...(isKnown ? votesPart(detail) : [node('p', 'small', 'Not known.')]));
 }
 
-function rejectionsPart({ earlierRejections, moreRejections, requester }: ApprovalDetail): Node[] {
-  const parts = earlierRejections.map((rejection) => rejectionPart(rejection, requester));
-  if (moreRejections === 0) return parts;
-  return [...parts, node('p', 'small', `Further rejections that are not shown: ${moreRejections}.`)];
+/** A rejection of the same request fills the top of the screen. Those of similar ones are folded. */
+function rejectionsPart({ earlierRejections, moreRejections, requester }: ApprovalDetail): (Node | string)[] {
+  const partsOf = (isSame: boolean): HTMLElement[] =>
+    earlierRejections.filter((one) => one.isSame === isSame).map((one) => rejectionPart(one, requester));
+  const same = partsOf(true);
+  const similar = partsOf(false);
+  const last = similar.length > 0 ? similar : same;
+  if (moreRejections > 0) last.push(node('p', 'small', `Rejections that are not shown: ${moreRejections}.`));
+  const heading = node('h2', '', 'The same request was rejected before');
+  const summary = node('summary', '', 'Rejections of similar requests');
+  return [
+    same.length > 0 ? node('section', 'card repeated', heading, ...same) : '',
+    similar.length > 0 ? node('details', '', summary, ...similar) : '',
+  ];
 }
 
 function rejectionPart(rejection: EarlierRejection, presentRequester: string): HTMLElement {
-  const { id, by, at, reason, isSame, requester } = rejection;
-  const heading = isSame ? 'The same request was rejected before' : 'A similar request was rejected';
-  return node(
-    'section',
-    isSame ? 'card repeated' : 'card',
-    node('h2', '', heading),
-    fields([
+  const { id, by, at, reason, requester } = rejection;
+  return fields(
+    [
       ['Because', reason],
-      ['Rejected by', `${by}, ${localTime(at)}`],
+      ['Rejected by', node('span', '', `${by}, `, linkTo(id, '', localTime(at)))],
       requester !== presentRequester && ['Asked by', identity(requester)],
-    ]),
-    linkTo(id, 'small', 'Show the rejected request'),
+    ],
+    'fields rejection',
   );
 }
 

@@ -29,6 +29,9 @@ export function fill(id: string, ...children: readonly (Node | string)[]): void 
   const parent = element(id, HTMLElement);
   const next = parent.cloneNode(false) as HTMLElement;
   next.append(...node('div', '', ...children).childNodes);
+  // The person may have opened a section since.
+  const isOpen = parent.querySelector('details')?.open === true;
+  if (isOpen) next.querySelector('details')?.setAttribute('open', '');
   if (next.isEqualNode(parent)) return;
   const focused = parent.querySelector('a:focus')?.getAttribute('href');
   parent.replaceChildren(...next.childNodes);

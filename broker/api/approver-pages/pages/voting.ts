@@ -67,8 +67,8 @@ async function send(shown: ShownRequest, kind: Ballot['kind'], body: object): Pr
   } catch (error) {
     return recover(ballot, error);
   }
-  update(ballot, 'settled', result.outcome ?? recordedText(kind, result));
-  if (shown.isAddressed()) showList();
+  const text = result.outcome ?? recordedText(kind, result);
+  update(ballot, 'settled', text, shown.isAddressed() ? showList : reread);
   if (kind === 'approval' && result.state === 'open') await addWhatRemains(ballot);
 }
 
@@ -83,8 +83,7 @@ async function recover(ballot: Ballot, error: unknown): Promise<void> {
   const { kind } = ballot;
   if (isRefusal(error, 'signed-out')) {
     const kept = kind === 'rejection' ? ' Your reason is kept, so that you can send it again.' : '';
-    update(ballot, 'settled', `Your ${kind} failed, because your sign-in had ended.${kept}`);
-    showSignIn();
+    update(ballot, 'settled', `Your ${kind} failed, because your sign-in had ended.${kept}`, showSignIn);
     return;
   }
   // A broker that is unavailable may have recorded the ballot before it failed.
@@ -113,12 +112,16 @@ async function watch(ballot: Ballot, cause: string): Promise<void> {
   }
 }
 
-/** Whatever the page shows of the broker's state may predate a ballot's new phase. */
-function update(ballot: Ballot, phase: Ballot['phase'], text: string): void {
+function update(ballot: Ballot, phase: Ballot['phase'], text: string, next = reread): void {
   if (ballot.phase === phase) return;
   ballot.phase = phase;
   ballot.text = text;
-  if (['', ballot.id].includes(addressedId())) refresh('unknown');
+  next(ballot);
+}
+
+/** Whatever the page shows of the request's state may predate a ballot's new phase. */
+function reread({ id }: Ballot): void {
+  if (['', id].includes(addressedId())) refresh('unknown');
   else draw();
 }
 
@@ -142,7 +145,10 @@ function isRecorded({ kind, approver }: Ballot, { vote, votes }: ApprovalDetail)
 }
 
 function recordedText(kind: Ballot['kind'], known: VoteResult | ApprovalDetail): string {
-  return kind === 'rejection' ? 'Rejected.' : `Your approval is recorded. ${stateText(known)}`.trimEnd();
+  if (kind === 'approval') return `Your approval is recorded. ${stateText(known)}`.trimEnd();
+  if ('used' in known && known.used > 0)
+    return `Rejected. Uses already spent: ${known.used} of ${known.uses}.`;
+  return 'Rejected.';
 }
 
 function stateText(known: VoteResult | ApprovalDetail): string {
