@@ -1,6 +1,7 @@
 /** Words the gains that the search finds: those of workloads, of weaker key settings, and of rules that combine. */
 
 import { isMap, type PolicyText } from '../load/policy-text.ts';
+import { PatternIndex } from '../rule/pattern-index.ts';
 import { defaultAt } from './default-values.ts';
 import type { AccessChange } from './diff-access.ts';
 import { widenings } from './direction.ts';
@@ -39,7 +40,12 @@ export function foundGains(
   access: readonly AccessChange[],
   otherGains: readonly string[],
 ): FoundGain[] {
-  const ofWorkloads = mergedChanges(access.filter(({ change }) => change === 'gains'));
+  const ofWorkloads = mergedChanges(
+    widestFirst(
+      access.filter(({ change }) => change === 'gains'),
+      before,
+    ),
+  );
   return [
     ...keyEntryPairs(before, after).flatMap(weakerKeys),
     ...combinedRules(before, after, new Set(otherGains)),
@@ -48,6 +54,23 @@ export function foundGains(
       return { rank, text, workloads: workloads.split(' that are also '), rules };
     }),
   ];
+}
+
+/** Puts the gains of whole patterns, and of keys that a quorum guards, before the many that name one ordinary key. */
+function widestFirst(gains: readonly AccessChange[], { loaded }: PolicyText): AccessChange[] {
+  const guarded = new PatternIndex();
+  for (const { keys, dynamic, index } of loaded.rules) {
+    if (dynamic?.quorum === undefined) continue;
+    for (const pattern of keys) guarded.add(pattern, index);
+  }
+  const weightOf = ({ workloads, keys }: AccessChange): number => {
+    // Random bytes involve no key.
+    if (keys === '') return 0;
+    const isPrecious = keys.includes('*') || guarded.find(keys.split('/')).size > 0;
+    return 2 * Number(isPrecious) + Number(workloads.includes('*'));
+  };
+  const weighed = gains.map((gain) => ({ gain, weight: weightOf(gain) }));
+  return weighed.sort((one, other) => other.weight - one.weight).map(({ gain }) => gain);
 }
 
 function weakerKeys(pair: KeyEntryPair): FoundGain[] {

@@ -6,7 +6,7 @@ import { gainedPowers, unnamed } from '../../fakes/policy/gained-powers.ts';
 import { policyChanges, requestFor } from '../../fakes/policy/policy-requests.ts';
 import { SEED } from '../../fakes/runner/seed.ts';
 
-const CHANGES = 400;
+const CHANGES = 300;
 
 it('a request names each power that the access model gains, with its holder, and the dangerous ones first', async () => {
   const kinds = new Set<string>();

@@ -266,6 +266,18 @@ describe('approvals show', () => {
   });
 });
 
+it("a workload's gain of a guarded key or of a pattern comes before those of ordinary keys", async () => {
+  const added = [
+    rule('first'),
+    rule('anybody', { workloads: [id('job/*')] }),
+    rule('thief', { workloads: [id('thief')], keys: ['k/pay'] }),
+    rule('all', { workloads: [id('all')], keys: ['other/**'] }),
+  ];
+  const { text } = await requestFor(yamlOf({}), yamlOf({ rules: [...BASE.rules, ...added] }));
+  const rules = readPolicyRequest(text).gains.map((gain) => gain.text.split(' ').at(-1));
+  expect(rules).toEqual(['thief', 'all', 'anybody', 'first']);
+});
+
 it('no name or description in a policy adds a line to the request', async () => {
   const forged = 'x\n[new power] nobody gains\nthe edit:\u2028';
   const rules = [rule('described', { description: forged })];
