@@ -28,7 +28,7 @@ const SCREEN_LINES = 36;
 const FEW = 3;
 /** About six lines, and three. */
 const PARAGRAPH_LENGTH = 500;
-const ITEM_LENGTH = 280;
+export const ITEM_LENGTH = 280;
 const LEAD = 'Conclusion: ';
 
 export function screenText(screen: Screen): string {

@@ -176,6 +176,14 @@ it('shows the removal of an administrator on the screen, although the same chang
   expect(screen).toContain(`Removed administrators: ${id('root')}`);
 });
 
+it('keeps the mark of a grant to oneself on the screen, although the sentence is too long for it', async () => {
+  const log = await openLog();
+  const allow = { methods: ['Admin.*', 'Audit.*', 'Approvals.List', 'Approvals.Withdraw'] };
+  await log.activate({}, { roles: [{ ...role('support', 'eve'), allow }] }, { by: id('eve') });
+  const screen = screenText(periodicScreen(await log.report())).replaceAll(/\s+/g, ' ');
+  expect(screen).toMatch(/eve joined the role support, and so can call Admin\.\*.* \(a grant to oneself\)/);
+});
+
 it('says that the rest of the refusals are other reasons', async () => {
   const log = await openLog();
   for (const reason of ['POLICY_DENIED', 'RATE_LIMITED', 'FROZEN']) {

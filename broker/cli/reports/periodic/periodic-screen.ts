@@ -9,7 +9,8 @@ import { plainText } from '../../document/builders.ts';
 import { formatPeriod, formatTime } from '../../document/format.ts';
 import { statField } from '../../document/terminal.ts';
 import { type SubjectContainment, selectorOf } from '../../investigation/impact/finding-containment.ts';
-import { type Screen, someOf, tally } from '../../shared/screen.ts';
+import { shortened } from '../../shared/layout.ts';
+import { ITEM_LENGTH, type Screen, someOf, tally } from '../../shared/screen.ts';
 import { type AccessChange, authorsLine, isSingleEntry, ranked } from '../access-history/access-changes.ts';
 import { SELF_GRANT } from '../access-history/description.ts';
 import { detectorWarnings } from '../blocks.ts';
@@ -194,10 +195,13 @@ function removedAdministrators(changes: readonly AccessChange[]): string {
   );
 }
 
+/** Room for the count of a change's other parts, and for the mark of a grant to oneself. */
+const NOTES_LENGTH = 56;
+
 /** Gives the worst of a change, and counts the rest. */
 function accessLine(change: AccessChange): string {
   const what = plainText([formatTime(change.time), ' ', describeChange(change), ', ', authorsLine(change)]);
-  const why = isSingleEntry(change) ? reasonOf(change) : worstOf(change);
+  const why = isSingleEntry(change) ? reasonOf(change) : worstOf(change, ITEM_LENGTH - what.length);
   return why === '' ? what : `${what}: ${why}`;
 }
 
@@ -205,11 +209,13 @@ function reasonOf({ reason, isSelfGrant }: AccessChange): string {
   return isSelfGrant ? `${reason} (${SELF_GRANT})` : reason;
 }
 
-/** Counts the other risks and the removals. A grant to oneself is mentioned wherever it ranks. */
-function worstOf({ risks, sentences, differences, isSelfGrant }: AccessChange): string {
+/** Counts the other risks and the removals. A grant to oneself is mentioned wherever it ranks, and however long its sentence is. */
+function worstOf({ risks, sentences, differences, isSelfGrant }: AccessChange, room: number): string {
   const removals = differences?.filter(({ change }) => change === 'removed') ?? [];
   const notable = new Set([...risks, ...removals].map(({ text }) => text));
-  const [first = '', ...rest] = risks.length > 0 ? notable : sentences;
+  const [whole = '', ...rest] = risks.length > 0 ? notable : sentences;
+  const hasNotes = rest.length > 0 || isSelfGrant;
+  const first = hasNotes ? String(shortened(whole, Math.max(room - NOTES_LENGTH, NOTES_LENGTH), '…')) : whole;
   const notes = rest.length === 0 ? [] : [`and ${rest.length} more in this change`];
   if (isSelfGrant && !first.includes(SELF_GRANT)) notes.push(SELF_GRANT);
   return notes.length === 0 ? first : `${first} (${notes.join('; ')})`;
