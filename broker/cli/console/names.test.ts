@@ -9,9 +9,10 @@ const id = (path: string) => `spiffe://example.org/${path}`;
 const PAYMENTS = id('ns/payments/sa/api');
 const BILLING = id('ns/billing/sa/api');
 const CREDENTIAL = 'abcdef12'.repeat(8);
+const SSH_KEY = 'ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAINdamAGCsQq31Uv+08lkBzoO4XLz2qYjJa8CGmj3B1Ea';
 const policyWith = (rule: string, approver: string) =>
   Buffer.from(`version: 1
-approvers: [{ id: ${approver}, groups: [security], spiffeId: '${id(approver)}' }]
+approvers: [{ id: ${approver}, keys: [{ method: sshsig, publicKey: '${SSH_KEY}' }] }]
 rules: [{ id: ${rule}, workloads: ['${id('idle')}'], keys: [planned/key], operations: [sign] }]
 `);
 const ACTIVE = policyWith('idle-rule', 'anna');
@@ -320,8 +321,8 @@ it.each(['since=yesterday', 'period=weekly', 'period=99999d', 'period=2020-01-01
   'no tab keeps %s, and a view without a period ignores it',
   async (query) => {
     expect([...(await open(`/?${query}`)).tabs.values()].join()).not.toContain('?');
-    const entry = await open(`/entry?leaf=4&${query}`);
-    expect((await open(entry.links.get(PAYMENTS))).status).toBe(200);
+    const entry = await open(`/entry?leaf=${log.size - 1}&${query}`);
+    expect((await open(entry.links.get(BILLING))).status).toBe(200);
   },
 );
 

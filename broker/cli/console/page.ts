@@ -129,7 +129,8 @@ function failurePage(
 ): [status: number, document: Document] {
   const report = failureReportOf(error);
   if (report === undefined) throw error;
-  const { exitCode, reason, message } = report;
+  const { exitCode, reason } = report;
+  const message = report.message.replaceAll('\n', ' ');
   const [status, title] = stateOf(exitCode, reason);
   const text = messageText(reason === undefined ? message : `${reason}: ${message}`, typed);
   // The broker's hint for an invalid request refers to a command's options.

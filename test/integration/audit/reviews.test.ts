@@ -158,6 +158,22 @@ it.each([
   expect((await report(line)).unknownNames).toMatchObject([{ nearest: expect.arrayContaining([nearest]) }]);
 });
 
+it('`audit query --token` gives the same count for a name as for its serial', async () => {
+  const { tokens } = await report('tokens list');
+  const count = async (token) => (await report(`audit query --token ${token} --count`)).total;
+  expect(await count(tokens[0].serial)).toBeGreaterThan(0);
+  expect(await count(tokens[0].name)).toBe(await count(tokens[0].serial));
+});
+
+it.each(['query', 'impact'])(
+  '`audit %s` tells a scoped role of its scope, not to check the spelling',
+  async (verb) => {
+    const { out, err } = await type(`audit ${verb} --workload spiffe://example.org/elsewhere --as ann`);
+    expect((out + err).replaceAll(/\s+/g, ' ')).toContain("outside your role's scope");
+    expect(out + err).not.toMatch(/spelling|never\s+known/);
+  },
+);
+
 it('every review marks a frozen key and a frozen workload', async () => {
   await report('freeze key r/box --reason test');
   await report(`freeze workload ${PAYMENTS} --reason test`);

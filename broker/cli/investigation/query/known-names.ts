@@ -13,8 +13,8 @@ import {
 } from '../../../audit/query/queries.ts';
 import type { ControlClient } from '../../../client/control-client.ts';
 import { decodeText } from '../../../common/text/decode.ts';
+import { isRecord } from '../../../common/unknown.ts';
 import type { GetAccessResponse__Output as Access } from '../../../proto/gen/lastmile/v1/GetAccessResponse.ts';
-import { isDenial } from '../../shared/denied-request.ts';
 
 /** The kinds that the broker defines in its catalog, configuration or policy. */
 export type DefinedKind = 'key' | 'workload' | 'approver' | 'rule' | 'token';
@@ -43,6 +43,8 @@ const OF_REAL_KEY: Filter = {
 const IN_POLICIES: readonly NameKind[] = ['workload', 'approver', 'rule'];
 /** Each policy that is read adds an audit entry. */
 const MAX_EARLIER_POLICIES = 100;
+/** The role may not read the policy, or the broker does not have it. */
+const UNREAD_POLICY: readonly unknown[] = ['POLICY_DENIED', 'CONFLICT', 'REQUEST_INVALID'];
 const SPIFFE_ID = /spiffe:\/\/[\w./*-]+/g;
 
 /** The names that the policies have, and whether every policy that could have one was read. */
@@ -88,6 +90,7 @@ export class BrokerNames {
   readonly #client: Pick<ControlClient, 'audit'> | undefined;
   readonly #log: LogQueries;
   #access: Promise<Access | undefined> | undefined;
+  #hasUnloadablePolicy = false;
 
   constructor(client: Pick<ControlClient, 'audit'> | undefined, log: LogQueries) {
     this.#client = client;
@@ -99,7 +102,7 @@ export class BrokerNames {
     const access = await this.#activeAccess();
     if (access === undefined) return [];
     if (kind === 'key') return access.abilities.map(({ key }) => key);
-    const names = await namesIn(access.policy, kind);
+    const names = await this.#namesIn(access.policy, kind);
     return kind === 'workload' ? [...names, ...access.administrators] : names;
   }
 
@@ -109,7 +112,7 @@ export class BrokerNames {
     if (access === undefined) return false;
     if (access.frozen.some(({ subject }) => subject === name)) return true;
     if (kind !== 'key' || !Buffer.from(access.policy).includes(name)) return false;
-    return (await namesIn(access.policy, kind)).includes(name);
+    return (await this.#namesIn(access.policy, kind)).includes(name);
   }
 
   /** Parses only the policies whose text may have `name`. A tenant's file omits the prefix of its ids. */
@@ -124,9 +127,15 @@ export class BrokerNames {
     for (const policyHash of hashes.slice(0, MAX_EARLIER_POLICIES)) {
       const policy = (await this.#getAccess(policyHash))?.policy;
       if (policy === undefined || hashOf(policy) !== policyHash) isWhole = false;
-      else if (Buffer.from(policy).includes(ending)) names.push(...(await namesIn(policy, kind)));
+      else if (Buffer.from(policy).includes(ending)) names.push(...(await this.#namesIn(policy, kind)));
     }
-    return { names, isWhole };
+    return { names, isWhole: isWhole && !this.#hasUnloadablePolicy };
+  }
+
+  async #namesIn(policy: Uint8Array, kind: NameKind): Promise<string[]> {
+    const names = await namesIn(policy, kind);
+    this.#hasUnloadablePolicy ||= names === undefined;
+    return names ?? [];
   }
 
   /** Newest first. */
@@ -156,18 +165,20 @@ export class BrokerNames {
     try {
       return await this.#client?.audit('GetAccess', { policyHash });
     } catch (error) {
-      if (isDenial(error)) return undefined;
+      if (isRecord(error) && UNREAD_POLICY.includes(error['reason'])) return undefined;
       throw error;
     }
   }
 }
 
-async function namesIn(policy: Uint8Array, kind: NameKind): Promise<string[]> {
+/** Returns undefined if this release cannot load the policy. */
+async function namesIn(policy: Uint8Array, kind: NameKind): Promise<string[] | undefined> {
   if (kind === 'workload') return spiffeIdsIn(decodeText(policy, 'the policy'));
   // Loaded here, because most queries read no policy.
   const { loadPolicy } = await import('../../../../policy/load/load.ts');
   const { ADMINISTRATORS_ROLE } = await import('../../../../policy/load/load-roles.ts');
-  const { approvers, rules, roles, lifecycle } = loadPolicy(policy, { isInForce: true });
+  const { issues, approvers, rules, roles, lifecycle } = loadPolicy(policy, { isInForce: true });
+  if (issues.length > 0) return undefined;
   if (kind === 'key')
     return [...rules, ...lifecycle].flatMap(({ keys = [] }) => keys.map(({ text }) => text));
   if (kind === 'approver') return approvers.map(({ id }) => id);

@@ -107,6 +107,17 @@ it('does not say "never" about a rule if it could not read the policies', async 
   expect(unknownNameText(unknown)).toMatch(/^Neither the audit log nor a policy that could be read/);
 });
 
+it.each([
+  ['cannot be loaded', async () => ({ policy: Buffer.from('version: 1\nrules: 7'), abilities: [] })],
+  ['is not stored', () => Promise.reject(new Failure('REQUEST_INVALID', 'no'))],
+])('does not say "never" about a rule if a policy %s', async (_, active) => {
+  const client = {
+    audit: (_method, { policyHash }) => (policyHash === '' ? active() : ofHash(policyHash)),
+  };
+  const ofHash = async (wanted) => ({ policy: [EARLIER, ACTIVE].find((one) => hashOf(one) === wanted) });
+  expect(await search('rule', 'other', { client })).toMatchObject([{ isCertain: false }]);
+});
+
 it('checks a name unless the matches prove it', () => {
   const filter = { key: ['a', 'b'], rule: 'r', workload: 'lastmile' };
   expect(namesToCheck(filter, 1).map(({ name }) => name)).toEqual(['a', 'b']);
