@@ -34,7 +34,7 @@ function withErrors(field: Field, errors: readonly FieldError[] = []): Field {
   const isShown = field.input === 'hidden' && field.value !== '' && field.name !== 'period';
   return {
     ...field,
-    ...(isShown && { input: 'text' }),
+    ...(isShown && { input: 'text', label: field.label.replace(/^./, (first) => first.toUpperCase()) }),
     error: errors.length === 0 ? undefined : errors.map(({ text }, i) => [i > 0 ? ' ' : '', text]),
   };
 }

@@ -223,7 +223,8 @@ it.each(['/search?key=payments/jtw', '/key?name=payments/jtw'])(
 );
 
 it('shows a key that only the broker still knows', async () => {
-  const versions = [{ version: 1, state: 'destroyed', algorithms: [], replicas: [], createdAt: '' }];
+  const origin = { createdAt: '2020-01-01T00:00:00.000Z', provenance: 'generated' };
+  const versions = [{ version: 1, state: 'destroyed', algorithms: [], replicas: [], ...origin }];
   const answer = async (method, request) => (method === 'GetKey' ? { versions } : call(method, request));
   expect((await open('/key?name=long/gone', pruned(), answer)).text).toContain('destroyed');
 });

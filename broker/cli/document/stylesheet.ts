@@ -445,6 +445,9 @@ export const STYLESHEET = css`
     gap: 6px;
     flex-basis: 100%;
   }
+  .invalid a {
+    display: inline-block;
+  }
   .invalid [aria-invalid] {
     border-color: var(--bad);
   }

@@ -159,7 +159,7 @@ it.each([
 });
 
 it('`audit query --token` gives the same count for a name as for its serial', async () => {
-  const { tokens } = await report('tokens list');
+  const tokens = await report('tokens list');
   const count = async (token) => (await report(`audit query --token ${token} --count`)).total;
   expect(await count(tokens[0].serial)).toBeGreaterThan(0);
   expect(await count(tokens[0].name)).toBe(await count(tokens[0].serial));

@@ -24,7 +24,7 @@ function namedIn(filter: Filter): [name: string, omitted: string] | undefined {
   if (approver !== undefined) return [approver, "this omits the approver's requests under their SPIFFE IDs"];
   const [id] = [...callers, ...valuesIn(filter.onBehalfOf)].filter((one) => one.startsWith('spiffe://'));
   if (id === undefined) return undefined;
-  const omitted = 'for a person, this omits their votes (--approver) and their other names';
+  const omitted = 'for a person, this omits their votes and their other names';
   return [id.includes('*') ? 'NAME' : id, omitted];
 }
 
