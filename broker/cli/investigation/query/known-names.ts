@@ -20,7 +20,7 @@ import type { GetAccessResponse__Output as Access } from '../../../proto/gen/las
 export type DefinedKind = 'key' | 'workload' | 'approver' | 'rule' | 'token';
 
 /** The kinds that only audit entries have. A `version` is written `KEY@VERSION`. */
-export type LoggedKind =
+type LoggedKind =
   | 'version'
   | 'operation'
   | 'reason'
