@@ -163,6 +163,7 @@ describe('the forms of a stored value', () => {
     ['a record of other text', record(TEXTS.hex) + record('not one!'), 'not a ciphertext'],
     ['CSV', `id,card\n1,${base64}\n`, 'among other text'],
     ['indented JSON', JSON.stringify({ id: 1, ciphertext: base64 }, null, 2), 'among other text'],
+    ['a long log', '{"ciphertext":1}\n'.repeat(1000) + record(base64), 'no ciphertext could be read'],
     ['only NULL', record(null), 'is NULL'],
   ])('does not clear %s', async (_, content, why) => {
     for (const more of [[], ['--operation', 'decrypt']]) {

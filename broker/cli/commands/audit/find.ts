@@ -18,8 +18,8 @@ import {
 } from '../../investigation/find/findings-text.ts';
 import { isMade, isPartial, VERDICTS } from '../../investigation/find/lookup.ts';
 import type { ReadSearch } from '../../investigation/find/reads/reads.ts';
-import { hasReads, isOriginShown } from '../../investigation/find/reads/reads-summary.ts';
-import { readsCsv, readsText } from '../../investigation/find/reads/reads-text.ts';
+import { hasReads, isOriginShown } from '../../investigation/find/reads-summary.ts';
+import { readsCsv, readsText } from '../../investigation/find/reads-text.ts';
 import { readSearchItems } from '../../investigation/find/search-items.ts';
 import { unreadApprovers } from '../../investigation/query/approvers.ts';
 import { FORMAT } from '../../investigation/query/entry-records.ts';

@@ -7,6 +7,7 @@ import { formatCount, formatTime } from '../../document/format.ts';
 import { searchLink, workloadLink } from '../../document/links.ts';
 import { approversText, VERDICT_LABELS } from '../../investigation/find/findings-text.ts';
 import type { ReadSearch, Reads } from '../../investigation/find/reads/reads.ts';
+import type { Requester } from '../../investigation/find/reads/requests.ts';
 import {
   type Caller,
   callersOf,
@@ -17,8 +18,7 @@ import {
   openedFirst,
   readerNames,
   type ValueFinding,
-} from '../../investigation/find/reads/reads-summary.ts';
-import type { Requester } from '../../investigation/find/reads/requests.ts';
+} from '../../investigation/find/reads-summary.ts';
 import { MAX_ROWS } from './parts.ts';
 
 type Columns<Row> = Readonly<Record<string, (row: Row) => Inline>>;

@@ -68,7 +68,10 @@ beforeAll(async () => {
   cpSync(cli.path('log'), cli.path('copy'), { recursive: true });
   log = await fixture.open(storage());
   const history = new History([{ origin: '', log: log.reader.queries({}) }]);
-  const backend = { withClient: (use) => use({}, history), commandOptions: {} };
+  const backend = {
+    withClient: (use) => use({ admin: async () => ({ tokens: [] }) }, history),
+    commandOptions: {},
+  };
   server = await serveConsole(backend, 0, (error) => bugs.push(error));
   const { headers } = await fetch(server.address, { redirect: 'manual' });
   base = new URL(headers.get('location'), server.address).href;

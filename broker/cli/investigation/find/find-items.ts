@@ -5,7 +5,7 @@ import type { History } from '../../../audit/history/history.ts';
 import { type Gap, unreadGaps, verdictOf } from '../../../audit/history/verdict.ts';
 import type { Filter } from '../../../audit/query/filter.ts';
 import { type Coverage, firstEntries, type LogQueries } from '../../../audit/query/queries.ts';
-import { attributor, ownLog } from './attribution.ts';
+import { attributor, ownLog } from '../query/attribution.ts';
 import { type Generations, generationId, type JudgedFinding } from './findings-text.ts';
 import { type Finding, isPartial, lookUp } from './lookup.ts';
 import { DECRYPTIONS } from './reads/key-uses.ts';

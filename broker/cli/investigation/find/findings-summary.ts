@@ -5,8 +5,8 @@ import { valuesOf } from '../../../audit/query/dimensions.ts';
 import { originOf } from '../../../audit/query/multi-log.ts';
 import { formatTime } from '../../document/format.ts';
 import { fittedTable, paragraph, wrappedFields } from '../../shared/layout.ts';
+import type { Attribution } from '../query/attribution.ts';
 import { emergencyText } from '../query/emergency.ts';
-import type { Attribution } from './attribution.ts';
 import { approversText, headingOf, type JudgedFinding, labelOf, useLabel } from './findings-text.ts';
 
 export function findingSummary(finding: JudgedFinding): string {

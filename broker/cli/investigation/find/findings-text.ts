@@ -7,9 +7,9 @@ import { originOf } from '../../../audit/query/multi-log.ts';
 import { lastmile } from '../../../common/command-hint.ts';
 import { csvRecord, fields, printable, table } from '../../shared/output.ts';
 import type { Approvers } from '../query/approvers.ts';
+import type { Attribution } from '../query/attribution.ts';
 import { emergencyText, isEmergencyUse } from '../query/emergency.ts';
 import { describeContext } from '../query/entry-table.ts';
-import type { Attribution } from './attribution.ts';
 import type { Finding, Verdict } from './lookup.ts';
 import type { Reads } from './reads/reads.ts';
 

@@ -6,7 +6,7 @@ import type { Gap } from '../../../../audit/history/verdict.ts';
 import { conditionsOf, type Filter } from '../../../../audit/query/filter.ts';
 import { firstEntries, type LogQueries } from '../../../../audit/query/queries.ts';
 import type { Approvers } from '../../query/approvers.ts';
-import { type Attribution, attributor } from '../attribution.ts';
+import { type Attribution, attributor } from '../../query/attribution.ts';
 import { SUCCEEDED } from './key-uses.ts';
 import { type Lineage, lineagesOf } from './lineage.ts';
 import { possibleReplacements } from './replacements.ts';

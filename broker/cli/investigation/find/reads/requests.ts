@@ -6,19 +6,19 @@ import type { Filter } from '../../../../audit/query/filter.ts';
 import { originOf } from '../../../../audit/query/multi-log.ts';
 import type { LogQueries } from '../../../../audit/query/queries.ts';
 import { entriesAt } from '../../query/approvers.ts';
-import { ownLog } from '../attribution.ts';
+import { ownLog } from '../../query/attribution.ts';
 import { DECRYPTIONS, inputOf, keyUses, keyUsesOf, SUCCEEDED } from './key-uses.ts';
 import type { Lineage, Lineages } from './lineage.ts';
 
 /** Requests with the same caller, credential, address, approval and outcome. */
-export interface RequestGroup {
+interface RequestGroup {
   first: Entry;
   lastAt: string;
   count: number;
 }
 
 /** Holds one entry for each group, because a value may have been read millions of times. */
-export class RequestGroups {
+class RequestGroups {
   readonly #groups = new Map<string, RequestGroup>();
 
   add(entry: Entry): void {

@@ -32,6 +32,8 @@ export interface StoredRows {
 }
 
 const MAX_LINE_LENGTH = 64 * MIB;
+/** A file that starts with this many invalid records is something else, such as a log, and may have any size. */
+const TRIED_RECORDS = 1000;
 /** Encoders wrap their lines before this length. */
 const MAX_WRAPPED_LENGTH = 80;
 /** Enough for any direct ciphertext, or an envelope's header. */
@@ -63,7 +65,7 @@ export async function storedRowsIn(
   const lines = splitLines(decodeStream(chunksOf(next), name), name, MAX_LINE_LENGTH);
   try {
     const read = isRecords ? await recordsIn(lines, name) : { rows: await valuesIn(lines, name) };
-    if (read.rows.some(({ problem }) => problem === undefined)) return read;
+    if (read.rows.some(isReadable)) return read;
     const [first] = read.rows;
     const why = first === undefined ? `each in ${name} is NULL` : `${first.name}: ${first.problem}`;
     return { doubt: `no ciphertext could be read: ${why}` };
@@ -101,8 +103,13 @@ async function recordsIn(
     } else {
       rows.push(await ofRecord(row, row.ciphertext, file));
     }
+    if (rows.length === TRIED_RECORDS && !rows.some(isReadable)) break;
   }
   return { rows, nulls };
+}
+
+function isReadable({ problem }: StoredRow): boolean {
+  return problem === undefined;
 }
 
 function problemOf(error: unknown): string {

@@ -1,11 +1,12 @@
 /** Formats who opened stored values as text or CSV. */
 
-import { formatCount, formatTime } from '../../../document/format.ts';
-import { fittedTable, list, paragraph, wrappedFields } from '../../../shared/layout.ts';
-import { csvRecord, table } from '../../../shared/output.ts';
-import type { Approvers } from '../../query/approvers.ts';
-import { approversText, VERDICT_LABELS } from '../findings-text.ts';
-import type { ReadSearch } from './reads.ts';
+import { formatCount, formatTime } from '../../document/format.ts';
+import { fittedTable, list, paragraph, wrappedFields } from '../../shared/layout.ts';
+import { csvRecord, table } from '../../shared/output.ts';
+import type { Approvers } from '../query/approvers.ts';
+import { approversText, VERDICT_LABELS } from './findings-text.ts';
+import type { ReadSearch } from './reads/reads.ts';
+import type { Requester } from './reads/requests.ts';
 import {
   type Caller,
   callersOf,
@@ -17,7 +18,6 @@ import {
   readerNames,
   type ValueFinding,
 } from './reads-summary.ts';
-import type { Requester } from './requests.ts';
 
 /** The rows of each list on a terminal. */
 const BRIEF_ROWS = 10;

@@ -1,11 +1,11 @@
 /** Says in sentences what a search for reads found, for the CLI and the console alike. */
 
-import { commandName } from '../../../../common/command-hint.ts';
-import { formatCount } from '../../../document/format.ts';
-import type { Approvers } from '../../query/approvers.ts';
-import { type JudgedFinding, VERDICT_LABELS } from '../findings-text.ts';
-import type { Caveat, Doubt, ReadSearch, Reads } from './reads.ts';
-import type { Requester } from './requests.ts';
+import { commandName } from '../../../common/command-hint.ts';
+import { formatCount } from '../../document/format.ts';
+import type { Approvers } from '../query/approvers.ts';
+import { type JudgedFinding, VERDICT_LABELS } from './findings-text.ts';
+import type { Caveat, Doubt, ReadSearch, Reads } from './reads/reads.ts';
+import type { Requester } from './reads/requests.ts';
 
 export type ValueFinding = JudgedFinding & { readonly reads: Reads };
 

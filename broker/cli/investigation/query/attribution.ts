@@ -4,7 +4,7 @@ import type { Entry } from '../../../audit/entry/entry-format.ts';
 import { evidenceOf } from '../../../audit/query/dimensions.ts';
 import { logsOf, originOf } from '../../../audit/query/multi-log.ts';
 import type { LogQueries } from '../../../audit/query/queries.ts';
-import { type Approvers, approversOf, NO_APPROVERS } from '../query/approvers.ts';
+import { type Approvers, approversOf, NO_APPROVERS } from './approvers.ts';
 
 export interface Attribution extends Approvers {
   readonly commits: readonly { readonly commit: string; readonly issuer: string; readonly claim: string }[];
