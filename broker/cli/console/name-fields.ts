@@ -115,8 +115,9 @@ function searchNames(params: URLSearchParams): NameField[] {
 
 function conditionName(parameter: string, value: string): NameField[] {
   const kind = KINDS.get(parameter);
-  if (kind !== undefined && isShortened({ kind, name: value }))
+  if (kind !== undefined && isShortened({ kind, name: value })) {
     return [{ parameter, value, kind, name: value }];
+  }
   const name = conditionValue(parameter, value);
   if (kind === undefined) return [];
   if (kind !== 'workload' || name.startsWith('spiffe://')) return [{ parameter, value, kind, name }];

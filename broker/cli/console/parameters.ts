@@ -57,12 +57,17 @@ function searchParameters(given: URLSearchParams): URLSearchParams {
   const [name, value] = newCondition(given);
   // A new value replaces the earlier ones, which would otherwise stay as alternatives.
   if (value !== '') params.set(name, value);
-  const keys = params.getAll('key');
-  const [, key, version] = (keys.length === 1 && WITH_VERSION.exec(keys.join())) || [];
-  if (key === undefined || version === undefined) return params;
+  splitVersion(params);
+  return params;
+}
+
+/** A version applies to every key of a search, so only a single key can bring one. */
+function splitVersion(params: URLSearchParams): void {
+  const [given = '', ...others] = params.getAll('key');
+  const [, key, version] = WITH_VERSION.exec(given) ?? [];
+  if (others.length > 0 || key === undefined || version === undefined) return;
   params.set('key', key);
   params.set('version', version);
-  return params;
 }
 
 function newCondition(params: URLSearchParams): [name: string, value: string] {

@@ -187,9 +187,8 @@ async function resolveIn(
 
 /** A role with a scope gets the same words for a hidden name as for an unknown one. */
 function noteUnmatched({ coverage, unmatched }: LogSnapshot, what: string): void {
-  if (coverage.scoped)
-    unmatched.add(`no entry that your role can read ${what}: it may be outside your role's scope`);
-  else unmatched.add(`no entry, at any time, ${what}: check the spelling`);
+  const hidden = `no entry that your role can read ${what}: it may be outside your role's scope`;
+  unmatched.add(coverage.scoped ? hidden : `no entry, at any time, ${what}: check the spelling`);
 }
 
 /** Suspects of one dimension share a condition, because a filter allows many values but few parts. */
@@ -303,8 +302,9 @@ async function noteClaim(
   if (values.length > 1) {
     const { groups } = await snapshot.count([{ [dimension]: claimSpellings(values) }], [dimension]);
     const seen = new Set(groups.map((group) => group.values[0]));
-    for (const value of values.filter((one) => !seen.has(one) && !seen.has(canonicalClaimValue(one))))
+    for (const value of values.filter((one) => !seen.has(one) && !seen.has(canonicalClaimValue(one)))) {
       noteUnmatched(snapshot, `has ${claim} ${value}`);
+    }
   }
   const lacking: Filter = { [dimension]: '' };
   const [without] = (await snapshot.count([{ ...window, issuer }, lacking, USED], ['kind'])).groups;

@@ -48,8 +48,9 @@ export function filterIn(params: URLSearchParams): Filter {
 
 /** Returns the value as entries record it. @throws InputError */
 export function conditionValue(name: string, text: string): string {
-  if (!isDimension(name))
+  if (!isDimension(name)) {
     throw new InputError(name, text, `\`${name}\` is not a field of audit entries`, 'clear it');
+  }
   return parsedAs(name, text, () => normaliseFilterValue(name, text));
 }
 

@@ -73,8 +73,9 @@ export function periodOf(params: URLSearchParams, now: number): ClosedPeriod {
   const { period = DEFAULT, since, until } = periodParameters(params);
   const end = until === undefined ? now : timeOf('until', until, now);
   const start = since === undefined ? timeOf('since', period, end) : timeOf('since', since, now);
-  if (start >= end)
+  if (start >= end) {
     throw new InputError('since', since ?? period, 'the start of the period is not before its end');
+  }
   return { since: new Date(start).toISOString(), until: new Date(end).toISOString() };
 }
 

@@ -179,8 +179,9 @@ async function namesIn(policy: Uint8Array, kind: NameKind): Promise<string[] | u
   const { ADMINISTRATORS_ROLE } = await import('../../../../policy/load/load-roles.ts');
   const { issues, approvers, rules, roles, lifecycle } = loadPolicy(policy, { isInForce: true });
   if (issues.length > 0) return undefined;
-  if (kind === 'key')
+  if (kind === 'key') {
     return [...rules, ...lifecycle].flatMap(({ keys = [] }) => keys.map(({ text }) => text));
+  }
   if (kind === 'approver') return approvers.map(({ id }) => id);
   return [...[...rules, ...roles, ...lifecycle].map(({ id }) => id), GOVERNANCE_RULE, ADMINISTRATORS_ROLE];
 }

@@ -114,19 +114,22 @@ export function unknownNameText(missing: MissingName): string {
 export function absenceText(missing: MissingName): string {
   const { kind, isCertain, gaps = [] } = missing;
   const what = describe(missing);
-  if (isScoped(gaps))
+  if (isScoped(gaps)) {
     return `No entry that your role can read has ${what}. It may be outside your role's scope.`;
+  }
   if (!isDefined(kind)) return `No audit entry${gaps.length > 0 ? ' that could be read' : ''} has ${what}.`;
-  if (gaps.length > 0)
+  if (gaps.length > 0) {
     return `The audit log is incomplete, and no entry or policy that could be read has ${what}.`;
+  }
   if (isCertain) return `The broker has never known ${what}.`;
   return `Neither the audit log nor a policy that could be read has ${what}.`;
 }
 
 function describe(asked: AskedName): string {
   const { kind, name } = asked;
-  if (isDefined(kind))
+  if (isDefined(kind)) {
     return `${NOUNS[kind]} ${testOf(asked) === undefined ? 'named' : 'that matches'} ${name}`;
+  }
   const noun = kind === 'credentialKey' ? "credential's key" : kind;
   if (isShortened(asked)) return `a digest that starts with ${name} as its ${noun} in this period`;
   return `the ${noun} ${name}`;
