@@ -18,7 +18,7 @@ export const UPLOAD_SCRIPT: string = `
 for (const input of document.querySelectorAll('input[type=file]')) {
   const { form } = input;
   const button = form.querySelector('button');
-  const status = form.appendChild(document.createElement('p'));
+  const status = form.insertAdjacentElement('afterend', document.createElement('div'));
   status.role = 'status';
   const send = async (files) => {
     if (button.disabled) return;

@@ -33,7 +33,7 @@ const CAVEATS: Readonly<Record<Caveat, string>> = {
   'shared-data-key':
     'Its data key is shared: one read opens every value with that key, and the log does not say which was wanted.',
   cache: 'A reader gets the data key, and can read again without an entry, as a data key cache does.',
-  sealer: 'Whoever sealed it had the data key, and needs no request to read it with a kept copy.',
+  sealer: 'Whoever sealed it had the data key, and can read it without a request if they kept that key.',
 };
 
 export const DENIED_TEXT = 'Denied requests name no ciphertext, so these may concern any value of the key.';
@@ -70,7 +70,8 @@ export function notesOf(findings: readonly ValueFinding[]): string[] {
     const { length } = all.filter((reads) => codesOf(reads).includes(code));
     if (length === 0) return [];
     const example = code === 'unreadable' && problem ? ` See ${problem.name}: ${problem.reads.problem}` : '';
-    const count = findings.length === 1 ? '' : `${code} (${formatCount(length)}): `;
+    const count =
+      findings.length === 1 ? '' : `${code} (${formatCount(length)} of ${formatCount(all.length)}): `;
     return [count + sentence + example];
   });
 }
