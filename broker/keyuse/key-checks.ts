@@ -76,6 +76,11 @@ function checkHold(version: KeyVersion, step: Step): Failure | undefined {
   return isDecrypting(step) ? undefined : holdFailure(version);
 }
 
+/** True if a hold keeps the version from the operation. For `re-encrypt`, checks the encrypting half. */
+export function isHeldFor(version: KeyVersion, operation: Operation): boolean {
+  return checkHold(version, { operation: operation === 're-encrypt' ? 'encrypt' : operation }) !== undefined;
+}
+
 /** How long a rolled-back version of a key with `rotation.needs` still signs, while agents reload their applications. */
 const ROLLBACK_GRACE_MS = 300_000;
 

@@ -5,7 +5,10 @@ import { isReservedKeyName } from '../names/key-name.ts';
 import { GOVERNANCE_RULE } from '../quorum.ts';
 import { POLICY_CHOOSING_METHOD } from '../schema/vocabulary.ts';
 import type { AccessModel } from './access-model.ts';
+import { hasActiveVersion, rulesOfKey } from './key-rules.ts';
 import { usersOfKey } from './key-users.ts';
+import type { UsedUpLimit } from './limit-stops.ts';
+import { DESTROYING_METHOD } from './method-names.ts';
 
 /** The last three rotate a key step by step. */
 const ROTATING = [
@@ -19,19 +22,15 @@ const ROTATING = [
 export type KeyAccess = ReturnType<typeof accessToKey>;
 export type Power = KeyAccess['rotate'];
 
-export function accessToKey(model: AccessModel, key: string) {
+/** @param usedUp the key's counters that refuse requests now */
+export function accessToKey(model: AccessModel, key: string, usedUp: readonly UsedUpLimit[] = []) {
   const { policy } = model;
   const terms = policy.keyTerms(key);
   const lifecycleRules = (method: string) =>
     requiredApprovalRules(policy, method, key).map(({ rule }) => rule);
-  const workloads = usersOfKey(model, key);
-  const rotate = powerOf(
-    model,
-    key,
-    isReservedKeyName(key) ? [...ROTATING, 'Admin.RotateLogKey'] : ROTATING,
-    lifecycleRules,
-  );
-  const destroy = powerOf(model, key, ['Admin.DestroyKeyVersion'], lifecycleRules);
+  const workloads = usersOfKey(model, key, usedUp);
+  const rotate = powerOf(model, key, rotatingMethods(key), lifecycleRules);
+  const destroy = powerOf(model, key, [DESTROYING_METHOD], lifecycleRules);
   const isGoverned = policy.governance !== undefined;
   const changeRules = powerOf(model, key, policyMethods(model, key), () =>
     isGoverned ? [GOVERNANCE_RULE] : [],
@@ -51,7 +50,9 @@ export function accessToKey(model: AccessModel, key: string) {
     tenant: policy.ownership.tenantOfKey(key)?.id ?? '',
     isFrozen: model.frozen.has('key', key),
     hasUsableVersion: model.permissions.abilitiesOf(key).length > 0,
+    hasActiveVersion: hasActiveVersion(model, key),
     workloads,
+    rules: rulesOfKey(model, key, workloads),
     denyRules: model
       .rulesFor(key)
       .filter((rule) => rule.effect === 'deny' && !model.hasExpired(rule))
@@ -71,6 +72,15 @@ export function accessToKey(model: AccessModel, key: string) {
     isDestroyedAutomatically: terms?.retire?.destroy === true,
     otherFreezes: model.frozen.byRequest(),
   };
+}
+
+/** Returns the methods that rotate the key, destroy it or change its rules. */
+export function managingMethods(model: AccessModel, key: string): string[] {
+  return [...rotatingMethods(key), DESTROYING_METHOD, ...policyMethods(model, key)];
+}
+
+function rotatingMethods(key: string): string[] {
+  return isReservedKeyName(key) ? [...ROTATING, 'Admin.RotateLogKey'] : ROTATING;
 }
 
 /** `withoutApproval` lists the methods that somebody may call and that no quorum guards. */

@@ -1,9 +1,17 @@
 /** Shortens a list of control methods without hiding a power. */
 
 import { AUDITOR_READS } from '../schema/standard-roles.ts';
+import { roleMethodMatches } from '../schema/vocabulary.ts';
+
+export const DESTROYING_METHOD = 'Admin.DestroyKeyVersion';
+
+/** @param methods those of a role, which may have wildcards */
+export function canDestroy(methods: readonly string[]): boolean {
+  return methods.some((method) => roleMethodMatches(method, DESTROYING_METHOD));
+}
 
 /** True unless the method only reads the broker's state or its audit log. Any other name counts as a power. */
-export function isPower(method: string): boolean {
+function isPower(method: string): boolean {
   return !method.startsWith('Audit.') && !AUDITOR_READS.some((read) => read === method);
 }
 

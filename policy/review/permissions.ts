@@ -18,6 +18,8 @@ export interface KeyAbility {
   readonly rawSigning: boolean;
   /** True if the key has made a typed signature, which has ended its raw signing. */
   readonly typedOnly: boolean;
+  /** True if a hold since a restore keeps every such version from the operation. */
+  readonly held?: boolean;
 }
 
 /** One operation on one key that an allow rule grants. `key` is empty for `random`. */

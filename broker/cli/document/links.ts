@@ -42,6 +42,10 @@ export function workloadLink(id: string): Link {
   return code(id, id.startsWith('spiffe://') ? viewLink('/workload', { id }) : undefined);
 }
 
+export function personLink(name: string): Link {
+  return code(name, viewLink('/access', { person: name }));
+}
+
 export function keyLink(name = ''): Inline {
   return name && code(name, isKeyName(name) ? viewLink('/key', { name }) : undefined);
 }

@@ -2,15 +2,18 @@
 
 import type { Approval, Identity, RoleHolder } from '../../../policy/review/access-model.ts';
 import type { KeyAccess, Power } from '../../../policy/review/key-access.ts';
+import type { KeyRule } from '../../../policy/review/key-rules.ts';
 import type { KeyUser } from '../../../policy/review/key-users.ts';
+import type { Text } from '../../common/advice.ts';
+import { textOf } from '../document/builders.ts';
 import { listItem, paragraph } from '../shared/layout.ts';
 import { type ScreenList, screenText, someOf } from '../shared/screen.ts';
+import { keyVerdict, type ReviewedKey } from './key-verdict.ts';
+import { usedUpText } from './used-up-limits.ts';
 
-interface KeyReview extends KeyAccess {
+interface KeyReview extends ReviewedKey {
   /** `seen` lists the workloads in the audit log that a wildcard matches. */
   readonly workloads: (KeyUser & { readonly seen: readonly string[] })[];
-  /** Set for a review of a past time. */
-  readonly at?: string;
   /** The approved requests for the key that still have uses left. Null if they are not known for a past time. */
   readonly approved:
     | readonly {
@@ -35,14 +38,17 @@ export function keyReviewText(review: KeyReview): string {
   const lists = listsOf(review, Number.POSITIVE_INFINITY)
     .filter(({ items }) => items.length > 0)
     .map(({ title, items }) => paragraph('', title) + items.map((item) => listItem(item)).join(''));
-  return [paragraph(LEAD, conclusionOf(review)), ...lists].join('\n');
+  const head = conclusionOf(review).map((text, i) =>
+    paragraph((i === 0 ? LEAD : '').padEnd(LEAD.length), text),
+  );
+  return [head.join(''), ...lists].join('\n');
 }
 
 /** Returns the whole review if it fits on one screen. */
 export function keyReviewScreen(review: KeyReview): string {
   const whole = keyReviewText(review);
   if (whole.trimEnd().split('\n').length <= SCREEN_LINES) return whole;
-  return screenText({ conclusion: [conclusionOf(review)], lists: listsOf(review, 3), details: 'every name' });
+  return screenText({ conclusion: conclusionOf(review), lists: listsOf(review, 3), details: 'every name' });
 }
 
 /** Returns what a reader must know about an identity beside its name, such as `frozen`. */
@@ -77,53 +83,9 @@ export function approverNames({ approvers }: Approval): string[] {
   );
 }
 
-function conclusionOf(review: KeyReview): string {
-  const approvers = review.approvals
-    .filter(({ neededTo }) => neededTo.includes('use'))
-    .flatMap((approval) => approval.approvers.filter(({ isFrozen }) => !isFrozen).map(({ id }) => id));
-  const sentences = [
-    useSentence(review).replace(/^the/, 'The'),
-    approvers.length > 0 ? `Its use can be approved by ${someOf(approvers, 6)}.` : '',
-    review.otherFreezes.length > 0 ? 'The freezes listed below may stop further requests.' : '',
-  ];
-  return sentences.filter(Boolean).join(' ');
-}
-
-function tenseOf({ at }: KeyReview) {
-  if (at === undefined) return { can: 'can', is: 'is', has: 'has', now: 'now' };
-  return { can: 'could', is: 'was', has: 'had', now: 'then' };
-}
-
-function useSentence(review: KeyReview): string {
-  const { key, isFrozen, hasUsableVersion, workloads } = review;
-  const { can, is, has, now } = tenseOf(review);
-  if (isFrozen) return `The key ${key} ${is} frozen, so nobody ${can} use it ${now}.`;
-  if (!hasUsableVersion) {
-    return `The broker ${has} no usable version of a key named ${key}. Check the name, and the state of its versions.`;
-  }
-  const able = workloads.filter(({ stoppedBy }) => stoppedBy.length === 0);
-  const names = new Set(able.map(({ identity }) => identity));
-  const blocked = workloads.filter(({ identity }) => !names.has(identity));
-  const rest = blocked.length === 0 ? '' : ` Blocked ${review.at ? now : 'at present'}: ${countOf(blocked)}.`;
-  if (able.length === 0) return `No workload ${can} use ${key} ${now}.${rest}`;
-  const alone = able.filter(({ quorum }) => quorum === '');
-  if (alone.length === 0) return `${countOf(able)} ${can} use ${key} ${now}, only with approval.${rest}`;
-  if (alone.length === able.length) {
-    return `${countOf(able)} ${can} use ${key} ${now}, without approval.${rest}`;
-  }
-  const free = [...new Set(alone.flatMap(({ operations }) => operations))].join(', ');
-  return `${countOf(able)} ${can} use ${key} ${now}; ${countOf(alone)} ${can} do so without approval (${free}).${rest}`;
-}
-
-/** Returns, for example, `2 workloads and the matches of 1 wildcard`. */
-function countOf(users: readonly KeyUser[]): string {
-  const distinct = [...new Map(users.map((one) => [one.identity, one])).values()];
-  const wildcards = distinct.filter(({ isWildcard }) => isWildcard).length;
-  const named = distinct.length - wildcards;
-  const parts = [];
-  if (named > 0) parts.push(named === 1 ? '1 workload' : `${named} workloads`);
-  if (wildcards > 0) parts.push(`the matches of ${wildcards} ${wildcards === 1 ? 'wildcard' : 'wildcards'}`);
-  return parts.join(' and ');
+function conclusionOf(review: KeyReview): Text[] {
+  const { use, limits, approve, destroy, lastChange } = keyVerdict(review);
+  return [use, limits, approve, destroy, lastChange].map(textOf).filter((text) => String(text) !== '');
 }
 
 /** @param most the number of names in one item */
@@ -137,27 +99,70 @@ function listsOf(review: KeyReview, most: number): ScreenList[] {
       items: able.map((one) => userText(one, most)),
     },
     {
-      title: `Permitted, but blocked ${tenseOf(review).now}:`,
+      title: `Permitted, but blocked ${review.at ? 'then' : 'now'}:`,
       items: blocked.map((one) => userText(one, most)),
     },
-    {
-      title: 'Deny rules:',
-      items: review.denyRules.map(
-        ({ rule, operations, workloads, isConditional }) =>
-          `${rule}: ${operations.join(', ')} by ${someOf(workloads, most)}${isConditional ? ', under conditions' : ''}`,
-      ),
-    },
+    { title: 'Limits that are used up:', items: furtherLimits(review) },
+    { title: 'Rules that permit nothing:', items: idleRules(review) },
+    { title: 'Exceptions:', items: review.rules.flatMap(exceptionTexts) },
+    { title: 'Deny rules:', items: denyItems(review, most) },
+    { title: 'Approved already:', items: approvedItems(review) },
+    ...controlLists(review, most),
+  ];
+}
+
+/** Lists who can approve for the key and manage it, its last change, and the freezes whose effect depends on the request. */
+export function controlLists(review: ReviewedKey, most: number): ScreenList[] {
+  return [
     { title: 'Can approve:', items: review.approvals.map((one) => approvalText(one, most)) },
-    {
-      title: 'Approved already:',
-      items: approvedItems(review),
-    },
     ...powerLists(review),
+    { title: 'The last change:', items: changeItems(review) },
     {
       title: 'Other freezes:',
       items: review.otherFreezes.map(({ kind, subject }) => `${kind} ${subject} is frozen`),
     },
   ];
+}
+
+/** The conclusion names a single limit. */
+function furtherLimits({ usedUp }: KeyReview): Text[] {
+  const limits = usedUp?.limits ?? [];
+  return limits.length > 1 ? limits.map((one) => textOf(usedUpText(one))) : [];
+}
+
+/** The conclusion has the first sentence. */
+function changeItems({ lastChange }: ReviewedKey): string[] {
+  const { sentences = [], reason = '' } = lastChange?.change ?? {};
+  if (sentences.length <= 1 && reason === '') return [];
+  return reason === '' ? [...sentences] : [...sentences, `its reason: ${reason}`];
+}
+
+function exceptionTexts({ rule, alternatives }: KeyRule): string[] {
+  return alternatives
+    .filter(({ lacks }) => lacks.length > 0)
+    .map((other) => `${other.rule} may serve requests of ${rule} ${lackText(other.lacks)}`);
+}
+
+export function lackText(terms: readonly string[]): string {
+  return `without its ${new Intl.ListFormat('en-GB').format(terms)}`;
+}
+
+function denyItems({ rules, denyRules }: KeyReview, most: number): string[] {
+  const current = new Set(denyRules.map(({ rule }) => rule));
+  return rules
+    .filter(({ rule }) => current.has(rule))
+    .map(({ rule, operations, workloads, conditions, reasons }) =>
+      [`${rule}: ${operations.join(', ')} by ${someOf(workloads, most)}`, ...conditions, ...reasons].join(
+        '; ',
+      ),
+    );
+}
+
+function idleRules({ rules, workloads }: KeyReview): string[] {
+  const listed = new Set(workloads.map(({ rule }) => rule));
+  return rules
+    .filter(({ rule, state }) => state === 'blocked' && !listed.has(rule))
+    .map(({ rule, reasons }) => `${rule}: ${reasons.join('; ')}`);
 }
 
 function approvedItems({ approved }: KeyReview): string[] {
@@ -184,7 +189,7 @@ function approvalText(approval: KeyAccess['approvals'][number], most: number): s
 }
 
 /** Powers with the same holders and approvals share a list. */
-function powerLists(review: KeyReview): ScreenList[] {
+function powerLists(review: KeyAccess): ScreenList[] {
   const onSchedule = (isSet: boolean) => (isSet ? ['the broker itself, as the policy schedules'] : []);
   const byFile = review.isGoverned
     ? []

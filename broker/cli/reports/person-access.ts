@@ -2,6 +2,7 @@
 
 import { ADMINISTRATORS_ROLE } from '../../../policy/load/load-roles.ts';
 import type { Guarded } from '../../../policy/review/access-model.ts';
+import { canDestroy, methodNames } from '../../../policy/review/method-names.ts';
 import type {
   HeldRole,
   HeldRule,
@@ -87,7 +88,7 @@ function otherFreezeItems({ otherFreezes }: PersonReview): string[] {
 function guardedText({ actions, keys }: Guarded, most: number = FEW): string {
   if (actions.length === 0) return 'changes of the policy';
   const preposition = actions.some((action) => action.startsWith('Admin.')) ? 'on' : 'with';
-  return `${someOf(actions, most)} ${preposition} ${keys.length === 0 ? 'every key' : someOf(keys, most)}`;
+  return `${methodNames(actions, most)} ${preposition} ${keys.length === 0 ? 'every key' : someOf(keys, most)}`;
 }
 
 function isOpen({ stoppedBy }: { readonly stoppedBy: readonly string[] }): boolean {
@@ -136,8 +137,11 @@ function roleClauses(roles: readonly HeldRole[]): string[] {
   const tenants = roles.map(({ tenant }) => tenant).filter(Boolean);
   const ordinary = roles.filter(({ tenant }) => tenant === '');
   const policy = ordinary.some(({ canChangePolicy }) => canChangePolicy) ? ' and can change the policy' : '';
+  const destruction = ordinary.some(({ methods }) => canDestroy(methods)) ? ' and can destroy keys' : '';
   return [
-    ...(ordinary.length > 0 ? [`holds ${plural('the role', ordinary.map(sourceOf))}${policy}`] : []),
+    ...(ordinary.length > 0
+      ? [`holds ${plural('the role', ordinary.map(sourceOf))}${policy}${destruction}`]
+      : []),
     ...(tenants.length > 0 ? [`owns ${plural('the tenant', tenants)}`] : []),
   ];
 }
@@ -200,7 +204,7 @@ function roleText(held: HeldRole, most: number): string {
       : 'frozen, but can lift freezes if all administrators are';
     return `${head}: ${power}`;
   }
-  const power = tenant === '' ? `can call ${someOf(methods, most * 2)}` : `owns the tenant ${tenant}`;
+  const power = tenant === '' ? `can call ${methodNames(methods, most * 2)}` : `owns the tenant ${tenant}`;
   const limits = scope.length === 0 ? [] : [`only for ${someOf(scope, most)}`];
   return `${head}: ${[...stopTexts(held), power, ...limits].join('; ')}`;
 }

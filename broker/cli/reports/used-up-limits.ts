@@ -3,6 +3,7 @@
 import type { UsedUpLimit } from '../../../policy/review/limit-stops.ts';
 import { partsOfSubject } from '../../../policy/rule/counter-subject.ts';
 import type { ControlClient } from '../../client/control-client.ts';
+import { LastmileError } from '../../client/transport/errors.ts';
 import type { BudgetCounter__Output } from '../../proto/gen/lastmile/v1/BudgetCounter.ts';
 import { code } from '../document/builders.ts';
 import type { Inline } from '../document/document.ts';
@@ -27,8 +28,9 @@ export async function usedUpLimits(client: Pick<ControlClient, 'admin'>, key = '
     if (!list.usedUp) return { limits: [], unknown: 'the broker does not report them' };
     return { limits: list.counters.map(limitOf), unknown: whyIncomplete(list) };
   } catch (error) {
-    if (!isDenial(error)) throw error;
-    return { limits: [], unknown: 'your role may not call Admin.ListBudgets' };
+    if (isDenial(error)) return { limits: [], unknown: 'your role may not call Admin.ListBudgets' };
+    if (!(error instanceof LastmileError)) throw error;
+    return { limits: [], unknown: `the broker could not list them (${error.reason})` };
   }
 }
 

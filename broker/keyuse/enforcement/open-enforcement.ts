@@ -146,6 +146,7 @@ export async function openEnforcement(options: {
 
   const now = (): number => clock.steadyNow();
   const shared = cluster && new SharedLimits({ own, store, cluster, now, onError });
+  const limits = shared ?? own;
   const secret = new RetiringSecret({ store, logged: index, cluster, log });
   const carried = new CarriedCounts(store, now);
   const following = cluster?.follow(BudgetRows, () => carried.forget());
@@ -206,12 +207,12 @@ export async function openEnforcement(options: {
   return {
     clock,
     periods,
-    windows: shared ?? own,
+    windows: limits,
     carried,
     enforcer: new Enforcer({
       periods,
       carried,
-      limits: shared ?? own,
+      limits,
       isDurable: shared && isExact,
       budgets,
       state: writer,

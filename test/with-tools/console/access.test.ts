@@ -62,7 +62,10 @@ test('the Access view shows a standard auditor who holds power, what is frozen, 
   );
   expect(await textOf('Workloads')).toMatch(/payments\/webhook blocked.*release\/code blocked/s);
   expect(await textOf('Changes')).toMatch(/human\/operator.*orders\/jwt.*lost-laptop/s);
+  expect(await textOf('Freezes')).toMatch(/approver sue.*UTC.*human\/operator.*lost-laptop/s);
   await checkLayouts('access');
+  await page.getByRole('navigation', { name: 'On this page' }).getByRole('link', { name: 'Freezes' }).click();
+  expect((await page.getByRole('heading', { name: 'Freezes' }).boundingBox())!.y).toBeLessThan(400);
   expect(complaints).toEqual([]);
 });
 
@@ -78,9 +81,7 @@ test('the Access view shows people, and each links to all their powers', async (
   expect(await textOf('Votes')).toContain('this vote alone is enough');
   await checkLayouts('person');
   await go('/access?person=<b>eve');
-  expect(await page.locator('main').innerText()).toContain(
-    'no single person of the policy has the name <b>eve',
-  );
+  expect(await page.locator('main').innerText()).toContain('The policy has no approver named <b>eve');
 });
 
 test.each(['key-access', 'person-access'])('the guide %s matches the command', async (name) => {

@@ -29,6 +29,12 @@ async function prepare(directory: string) {
     operations: [verify]
     networks: [127.0.0.0/8, "::1"]
     limits: [{ max: 5, per: life, by: key }]
+  - id: exports
+    workloads: ["${PAYMENTS}"]
+    keys: [exports/*]
+    operations: [sign]
+    when: request.bytes < 100
+    limits: [{ max: 2, per: 1d, by: workload-and-key }]
   - id: change-freeze
     effect: deny
     ${who}
@@ -45,6 +51,7 @@ ${approvers}`,
 async function type(line: string) {
   const result = await typeIn(instance.directory, [...line.split(' '), '--instance', instance.directory]);
   expect(result, result.err).toMatchObject({ code: 0 });
+  return result;
 }
 
 const textOf = (name: string) =>
@@ -87,18 +94,48 @@ test("a key's page shows its own waiting requests, quorums, windows and budgets"
   expect(waiting).toMatch(/waiting period until.*eve.*REL-7/s);
   expect(waiting).toContain(MARKUP);
   expect(waiting).not.toContain('another key');
-  const terms = await textOf('Quorums, windows and limits');
+  const terms = await textOf('Rules');
   expect(terms).toContain('either 2 approvals of engineering, or 1 approval of ciso, then a wait of 1h');
-  expect(terms).toMatch(/mon-sun 00:00-24:00 Europe.Berlin.*open.*1000 a month/s);
-  expect(terms).toMatch(/release-checks.*Networks.*127\.0\.0\.0\/8, ::1\/128/s);
-  expect(terms).toMatch(/change-freeze.*2099-12-20.*does not apply/s);
-  expect(terms).toMatch(/removal.*1 approval of ciso/s);
+  expect(terms).toMatch(/allow with approval.*1000 a month.*mon-sun 00:00-24:00 Europe.Berlin/s);
+  expect(terms).toMatch(/release-checks.*127\.0\.0\.0\/8.*::1\/128/s);
+  expect(terms).toMatch(/change-freeze.*does not apply.*2099-12-20/s);
+  expect(await textOf('Approvers and administrators')).toMatch(/removal.*1 approval of ciso/s);
   expect(await textOf('Budgets')).toMatch(/1 of 5 calls.*never.*1,000 of 1,000 calls/s);
 
   await opened.go('/key?name=release/docs');
   expect(await textOf('Budgets')).toContain('5 of 5 calls');
-  expect(await textOf('Quorums, windows and limits')).not.toContain('removal');
+  expect(await textOf('Approvers and administrators')).not.toContain('removal');
 }, 240_000);
+
+test("a key's page gives the command's verdict on a phone's first screen", async () => {
+  await using payments = await workload(instance, 'payments');
+  await type('keys create exports/daily --purpose sign --algorithm ES256');
+  const sign = () => payments.sign({ key: 'exports/daily', algorithm: 'ES256', message: Buffer.from('x') });
+  await sign();
+  await sign();
+  await type('freeze approver sue --reason lost-laptop');
+  const verdicts = {
+    'exports/daily':
+      /^No workload can use.*The limit exports \(2 per 1d\) is used up for .* until .*destroyed by/,
+    'release/code':
+      /approved by .*Frozen: sue.*with approval by eve.*last changed .*the approver sue was frozen/,
+  };
+  const { page } = opened;
+  const oneLine = (text: string) => text.replaceAll(/\s+/g, ' ');
+  for (const [key, verdict] of Object.entries(verdicts)) {
+    const { out } = await type(`audit access-review --key ${key} --details`);
+    const conclusion = oneLine(out.slice('Conclusion: '.length, out.indexOf('\n\n')));
+    expect(conclusion).toMatch(verdict);
+    await opened.go(`/key?name=${key}`);
+    await opened.checkLayouts(`key-verdict-${key.replace('/', '-')}`);
+    await page.setViewportSize({ width: 390, height: 844 });
+    const first = page.locator('main section').first();
+    const shown = oneLine(await first.innerText());
+    for (const sentence of conclusion.split(/(?<=\.) /)) expect(shown).toContain(sentence);
+    const { y, height } = (await first.boundingBox())!;
+    expect(y + height).toBeLessThan(844);
+  }
+});
 
 test("an approver without a role cannot list a key's requests", async () => {
   await using sam = await approver(instance, 'sam');

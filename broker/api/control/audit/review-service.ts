@@ -9,7 +9,7 @@ import { ALARM_KINDS } from '../../../common/alarms/kinds/table.ts';
 import { Failure } from '../../../common/errors/failure.ts';
 import type { KeyCatalog } from '../../../keys/key-catalog.ts';
 import type { TypedKeys } from '../../../keys/typed-keys.ts';
-import { canPerform } from '../../../keyuse/key-checks.ts';
+import { canPerform, isHeldFor } from '../../../keyuse/key-checks.ts';
 import type { Freezes } from '../../../state/freezes.ts';
 import type { OperatorClock } from '../clock-service.ts';
 import type { OperatorMethods } from '../operator-methods.ts';
@@ -88,7 +88,8 @@ function abilitiesIn({ catalog, typedKeys }: ReviewServices) {
       const algorithms = [...new Set(able.flatMap((version) => version.algorithms))];
       if (able.length === 0) return [];
       const rawSigning = able.some((version) => version.rawSigning);
-      return { key, operation, algorithms, rawSigning, typedOnly: !rawSigning && typedKeys.has(key) };
+      const held = able.every((version) => isHeldFor(version, operation));
+      return { key, operation, algorithms, rawSigning, typedOnly: !rawSigning && typedKeys.has(key), held };
     }),
   );
 }

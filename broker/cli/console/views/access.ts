@@ -4,53 +4,72 @@ import { escapedTerms } from '../../../../policy/load/lacking-terms.ts';
 import { ADMINISTRATORS_ROLE, type LoadedRole } from '../../../../policy/load/load-roles.ts';
 import type { AccessModel, Approval, Guarded, Identity } from '../../../../policy/review/access-model.ts';
 import { keysOf } from '../../../../policy/review/key-users.ts';
+import { methodNames } from '../../../../policy/review/method-names.ts';
 import { AUDITOR_READS } from '../../../../policy/schema/standard-roles.ts';
 import { POLICY_CHOOSING_METHOD, roleMethodMatches } from '../../../../policy/schema/vocabulary.ts';
 import { textsOf, verdictOf } from '../../../audit/history/verdict.ts';
 import { logsOf } from '../../../audit/query/multi-log.ts';
-import { suggest } from '../../../common/advice.ts';
-import { lastmileLine } from '../../../common/command-hint.ts';
 import { isWorkloadRemoval } from '../../../state/cut-offs.ts';
 import { askForPage } from '../../document/activity.ts';
 import { code, joined, paragraph } from '../../document/builders.ts';
-import type { Block, Document, Inline, Link, Stat } from '../../document/document.ts';
-import { formatCount, formatPeriod } from '../../document/format.ts';
-import { keyLink, workloadLink } from '../../document/links.ts';
+import type { Block, Document, Inline, Link, Section, Stat } from '../../document/document.ts';
+import { formatPeriod, formatTime } from '../../document/format.ts';
+import { keyLink, personLink, sectionLink, workloadLink } from '../../document/links.ts';
 import { activeModel } from '../../investigation/query/reviewed-policy.ts';
-import { accessChangeBlocks, accessChanges } from '../../reports/access-history/access-changes.ts';
+import { TokenNames } from '../../investigation/query/token-names.ts';
+import { accessChanges } from '../../reports/access-history/access-changes.ts';
 import { marksOf } from '../../reports/key-access.ts';
+import { someNames } from '../../reports/key-verdict.ts';
 import { storedPolicy } from '../../reports/stored-policy.ts';
-import { someOf } from '../../shared/screen.ts';
-import { MAX_ROWS } from './parts.ts';
-import { peopleBlocks, personLink, personPage } from './people.ts';
+import { type Fold, foldedChanges, foldedTable, foldOf } from './access-folds.ts';
+import { frozenLink } from './impact-links.ts';
+import { ifAllowed } from './parts.ts';
+import { peopleBlocks, personPage } from './people.ts';
 import type { ViewRequest } from './view.ts';
+
+type FreezeDetails = Readonly<Record<'kind' | 'subject' | 'since' | 'by' | 'reason', string>>;
 
 const FROZEN: Link = { text: 'frozen', tone: 'bad' };
 const MAX_NAMES = 8;
+const MAX_METHODS = 3;
+const CHANGES = 'Changes, most dangerous first';
 
-export async function access({ client, log, period, params }: ViewRequest): Promise<Document> {
+export async function access(request: ViewRequest): Promise<Document> {
+  const { client, log, period, params } = request;
   const current = await client.audit('GetAccess', {});
-  const model = activeModel({ ...current, frozen: current.frozen.filter((one) => !isWorkloadRemoval(one)) });
   const person = params.get('person');
-  if (person) return await personPage(model, person, log);
+  if (person) return await personPage(request, activeModel(current), person);
+  const model = activeModel({ ...current, frozen: current.frozen.filter((one) => !isWorkloadRemoval(one)) });
   const { found, gaps } = await askForPage(log, period, (all) =>
     accessChanges(logsOf(all), period, (hash) => storedPolicy([{ client }], hash)),
   );
   const { changes } = found;
-  const changeBlocks = accessChangeBlocks(changes, 'No change of access was found in this period.', true);
-  const changed: Stat = { label: 'Changes', value: changes.length, note: 'in the period' };
+  const details = model.frozen.all.length > 0 ? await ifAllowed(client.admin('ListFreezes', {})) : undefined;
+  const hasFrozenToken = model.frozen.all.some(({ kind }) => kind === 'token');
+  const tokens = hasFrozenToken ? await TokenNames.read(request) : undefined;
+  const section = (title: string, blocksOf: (fold: Fold) => Block[]): Section => ({
+    title,
+    blocks: blocksOf(foldOf(title, params)),
+  });
+  const changed: Stat = {
+    label: 'Changes',
+    value: changes.length,
+    note: 'in the period',
+    href: sectionLink(CHANGES),
+  };
   return {
     title: 'Access',
     subtitle: `Who holds power now, and the changes of ${formatPeriod(period)}`,
     gaps: textsOf([...verdictOf(gaps, 'absence').blocking, ...found.gaps]),
+    hasContents: true,
     sections: [
       { blocks: [{ type: 'stats', stats: [...statsOf(model), changed] }] },
-      { title: 'People', blocks: peopleBlocks(model) },
-      { title: 'Administrators and roles', blocks: roleBlocks(model) },
-      { title: 'Approvers', blocks: approverBlocks(model) },
-      { title: 'Freezes', blocks: freezeBlocks(model) },
-      { title: 'Workloads', blocks: workloadBlocks(model) },
-      { title: 'Changes, most dangerous first', blocks: changeBlocks },
+      section('People', (fold) => peopleBlocks(model, fold)),
+      section('Administrators and roles', (fold) => roleBlocks(model, fold)),
+      section('Approvers', (fold) => approverBlocks(model, fold)),
+      section('Freezes', (fold) => freezeBlocks(model, details?.freezes ?? [], tokens, fold)),
+      section('Workloads', (fold) => workloadBlocks(model, fold)),
+      section(CHANGES, (fold) => foldedChanges(fold, changes)),
     ],
   };
 }
@@ -69,19 +88,6 @@ function statsOf({ loaded, frozen }: AccessModel): Stat[] {
   ];
 }
 
-/** These tables do not depend on the period, so a shorter one would not show more. */
-function table<Row>(
-  rows: readonly Row[],
-  empty: string,
-  columns: Record<string, (row: Row) => Inline>,
-): Block[] {
-  const shown = rows.slice(0, MAX_ROWS).map((row) => Object.values(columns).map((cell) => cell(row)));
-  const block: Block = { type: 'table', columns: Object.keys(columns), rows: shown, empty };
-  if (rows.length === shown.length) return [block];
-  const count = `Showing ${shown.length} of ${formatCount(rows.length)} rows. For all, run `;
-  return [block, paragraph([count, suggest(lastmileLine`audit access-review --json`), '.'])];
-}
-
 function identityCell(one: Identity): Inline {
   const badges = marksOf(one).map(
     (text): Inline => [' ', { text, tone: /frozen|freezes/.test(text) ? 'bad' : 'warning' }],
@@ -89,12 +95,18 @@ function identityCell(one: Identity): Inline {
   return [one.isWildcard ? code(one.identity) : workloadLink(one.identity), badges];
 }
 
-function roleBlocks(model: AccessModel): Block[] {
-  const roles = table(model.loaded.roles, 'There is no administrator and no role.', {
-    Role: ({ id }) => code(id),
-    Members: ({ members }) => joined(members.map((member) => identityCell(model.holderOf(member)))),
-    May: powersOf,
-  });
+/** No role is folded away, because any may hold a power. */
+function roleBlocks(model: AccessModel, fold: Fold): Block[] {
+  const roles = foldedTable(
+    { ...fold, isOpen: true },
+    model.loaded.roles,
+    'There is no administrator and no role.',
+    {
+      Role: ({ id }) => code(id),
+      Members: ({ members }) => joined(members.map((member) => identityCell(model.holderOf(member)))),
+      May: powersOf,
+    },
+  );
   const policyChange =
     model.policy.governance === undefined
       ? "A change of the policy needs approval only if it weakens a quorum. Root on a broker's host can override that, and so can whoever writes a single broker's policy file."
@@ -106,9 +118,12 @@ function roleBlocks(model: AccessModel): Block[] {
 }
 
 function powersOf({ id, methods, scope, tenant }: LoadedRole): Inline {
-  if (id === ADMINISTRATORS_ROLE) return 'Call every Admin and Audit method';
+  if (id === ADMINISTRATORS_ROLE) return 'Call every Admin and Audit method, and so destroy keys';
   if (tenant !== undefined) {
-    return ['Manage the keys and rules of the tenant, under ', code(`${tenant.prefix}/`)];
+    return [
+      'Manage and destroy the keys of the tenant, and change its rules, under ',
+      code(`${tenant.prefix}/`),
+    ];
   }
   const limits = Object.values(scope ?? {}).flat();
   const choosesPolicy = methods.some((method) => roleMethodMatches(method, POLICY_CHOOSING_METHOD));
@@ -123,10 +138,10 @@ function methodsText(methods: readonly string[]): string {
   const isRead = (method: string): boolean => AUDITOR_READS.some((read) => read === method);
   const others = methods.filter((method) => !method.endsWith('.*') && !isRead(method));
   const clauses = [
-    methods.includes('Admin.*') ? 'operate the broker and its keys' : '',
+    methods.includes('Admin.*') ? 'operate the broker, and manage and destroy its keys' : '',
     methods.includes('Audit.*') ? 'read the audit log and its findings' : '',
     methods.some(isRead) && !methods.includes('Admin.*') ? "read parts of the broker's state" : '',
-    others.length > 0 ? `call ${someOf(others)}` : '',
+    others.length > 0 ? `call ${methodNames(others, MAX_METHODS)}` : '',
   ];
   return clauses
     .filter(Boolean)
@@ -134,14 +149,14 @@ function methodsText(methods: readonly string[]): string {
     .replace(/^./, (first) => first.toUpperCase());
 }
 
-function approverBlocks(model: AccessModel): Block[] {
+function approverBlocks(model: AccessModel, fold: Fold): Block[] {
   const approverCell = ({ id, groups, isFrozen, isAdministrator }: Approval['approvers'][number]): Inline => [
     personLink(id),
     ` (${groups.join(', ')})`,
     isFrozen ? [' ', FROZEN] : '',
     isAdministrator ? [' ', { text: 'administrator', tone: 'warning' }] : '',
   ];
-  return table(model.approvals(), 'No rule needs approval.', {
+  return foldedTable(fold, model.approvals(), 'No rule needs approval.', {
     Rule: ({ rule }) => [code(rule), model.frozen.has('rule', rule) ? [' ', FROZEN] : ''],
     Guards: ({ rule }) => guardedCell(model.guardedBy(rule)),
     Quorum: ({ rule, quorum, canBeMet }) => [
@@ -174,14 +189,37 @@ function guardedCell({ actions, keys }: Guarded): Inline {
   ];
 }
 
-function freezeBlocks({ frozen }: AccessModel): Block[] {
-  return table(frozen.all, 'Nothing is frozen.', {
-    Kind: ({ kind }) => kind,
-    Subject: ({ subject }) => code(subject),
+/** Newest first. @param details those that the role may list */
+function freezeBlocks(
+  { frozen }: AccessModel,
+  details: readonly FreezeDetails[],
+  tokens: TokenNames | undefined,
+  fold: Fold,
+): Block[] {
+  const subjectCell = (one: FreezeDetails): Inline => {
+    if (one.kind === 'approver') return personLink(one.subject);
+    return frozenLink(one, one.kind === 'token' ? tokens?.nameOf(one.subject) : undefined);
+  };
+  const byName = new Map(details.map((one) => [`${one.kind} ${one.subject}`, one]));
+  const rows = frozen.all
+    .map((one) => byName.get(`${one.kind} ${one.subject}`) ?? { ...one, since: '', by: '', reason: '' })
+    .sort((a, b) => b.since.localeCompare(a.since));
+  const blocks = foldedTable(fold, rows, 'Nothing is frozen.', {
+    Frozen: (one) => [`${one.kind} `, subjectCell(one)],
+    Since: ({ since }) => formatTime(since),
+    By: ({ by }) => (by === 'lastmile' ? 'the broker, automatically' : by && workloadLink(by)),
+    Reason: ({ reason }) => reason,
   });
+  if (rows.every(({ since }) => since !== '')) return blocks;
+  const text = [
+    'To see who made each freeze, when and why, your role needs ',
+    code('Admin.ListFreezes'),
+    '.',
+  ];
+  return [...blocks, paragraph(text)];
 }
 
-function workloadBlocks(model: AccessModel): Block[] {
+function workloadBlocks(model: AccessModel, fold: Fold): Block[] {
   const grants = model.loaded.rules
     .filter((rule) => rule.effect === 'allow' && !model.hasExpired(rule))
     .flatMap((rule) => rule.workloads.map((pattern) => ({ rule, pattern })));
@@ -192,7 +230,7 @@ function workloadBlocks(model: AccessModel): Block[] {
   );
   // If the table is cut, it keeps the wildcards and the frozen workloads.
   rows.sort((a, b) => marksOf(b).length - marksOf(a).length);
-  const blocks = table(rows, 'No rule allows a workload anything.', {
+  const blocks = foldedTable(fold, rows, 'No rule allows a workload anything.', {
     Workload: identityCell,
     Keys: ({ pattern, rules }) => {
       const permitted = rules.flatMap((rule) => model.permittedTo(pattern, rule));
@@ -203,16 +241,9 @@ function workloadBlocks(model: AccessModel): Block[] {
     Rules: ({ rules }) =>
       firstOf(rules.map((rule) => [code(rule.id), model.isRuleFrozen(rule) ? [' ', FROZEN] : ''])),
   });
-  const hint = [
-    'A freeze or a time window stops a blocked key. For the conditions, run ',
-    suggest(lastmileLine`audit access-review --key KEY`),
-    '.',
-  ];
-  return [...blocks, paragraph(hint)];
+  return [...blocks, paragraph("A key's page says why it is blocked, and whether a limit is used up.")];
 }
 
 function firstOf(items: readonly Inline[]): Inline {
-  if (items.length === 0) return 'none';
-  const rest = items.length - MAX_NAMES;
-  return [joined(items.slice(0, MAX_NAMES)), rest > 0 ? ` and ${formatCount(rest)} more` : ''];
+  return items.length === 0 ? 'none' : someNames(items, MAX_NAMES);
 }

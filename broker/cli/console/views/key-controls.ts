@@ -1,12 +1,6 @@
-/** The Key view's panels on what a use must pass now: approvals, networks, time windows and budgets. */
+/** The Key view's panels on its waiting approval requests and on what is left of its budgets. */
 
-import type { Limit } from '../../../../policy/decision.ts';
-import { escapedTerms } from '../../../../policy/load/lacking-terms.ts';
-import type { LoadedLifecycleRule } from '../../../../policy/load/load-quorum.ts';
-import type { LoadedRule } from '../../../../policy/load/load-rule.ts';
-import { describeRate } from '../../../../policy/rule/describe-limit.ts';
-import { describeQuorum, stillNeeded } from '../../../../policy/rule/describe-quorum.ts';
-import { isAlwaysOpen, isOpenAtInstant } from '../../../../policy/rule/windows.ts';
+import { stillNeeded } from '../../../../policy/rule/describe-quorum.ts';
 import { ANY, parseApprovalRequest } from '../../../approvals/request/approval-request.ts';
 import { missingSeats } from '../../../approvals/views/approval-view.ts';
 import { suggest } from '../../../common/advice.ts';
@@ -22,7 +16,6 @@ import * as part from './parts.ts';
 import type { ReadClient } from './view.ts';
 
 const MAX_REQUESTS = 20;
-const LIST = new Intl.ListFormat('en-GB');
 const NO_ANSWER = notice('warning', 'The broker did not answer for this key.');
 
 export async function waitingRequests(client: ReadClient, key: string): Promise<Block[]> {
@@ -70,70 +63,6 @@ function requestState(approval: Approval__Output): Inline {
     { text: 'open', tone: 'warning' },
     ` ${approvals} of ${approvalsNeeded} approvals${stillNeeded(missing)}`,
   ];
-}
-
-/** `now` is the broker's time, in Unix milliseconds. */
-export function quorumsAndWindows(
-  rules: readonly LoadedRule[],
-  lifecycle: readonly LoadedLifecycleRule[],
-  now: number,
-): Block[] {
-  const blocks: Block[] = [];
-  const byId = new Map(rules.map((rule) => [rule.id, rule]));
-  for (const rule of rules) {
-    const alternatives = (rule.alternatives ?? []).flatMap((id) => byId.get(id) ?? []);
-    const terms = [...termsOf(rule, now), ...alternatives.map((other) => alternativeField(rule, other))];
-    if (terms.length === 0) continue;
-    blocks.push(fields([[rule.effect === 'deny' ? 'Deny rule' : 'Rule', code(rule.id)], ...terms]));
-  }
-  for (const { id, methods, quorum } of lifecycle) {
-    blocks.push(
-      fields([
-        ['Lifecycle rule', code(id)],
-        ['Methods', methods.join(', ')],
-        ['Quorum', describeQuorum(quorum)],
-      ]),
-    );
-  }
-  return blocks.length > 0
-    ? blocks
-    : [paragraph('No rule for this key has a quorum, networks, a time window or a limit.')];
-}
-
-function termsOf({ effect, dynamic }: LoadedRule, now: number): Fields {
-  if (dynamic === undefined) return [];
-  const { quorum, networks = [], schedule, limits, observeUntil, isEmergency, exceptsEmergency } = dynamic;
-  const timeOf = (ms: number | undefined): string => (ms === undefined ? '' : formatTime(ms));
-  return withValues([
-    ['Emergency', isEmergency ? 'matches only with --emergency and a reason' : ''],
-    ['Emergency', exceptsEmergency ? 'an emergency rule overrides this rule' : ''],
-    ['Dry run until', timeOf(observeUntil)],
-    ['Quorum', quorum ? describeQuorum(quorum) : ''],
-    ['Networks', networks.join(', ')],
-    ...schedule.windows.map(({ text }) => ['Window', text] as const),
-    ['Not before', timeOf(schedule.notBefore)],
-    ['Not after', timeOf(schedule.notAfter)],
-    ['Now', isAlwaysOpen(schedule) ? '' : scheduleState(effect, isOpenAtInstant(schedule, now))],
-    ...limits.map((limit) => ['Limit', limitText(limit)] as const),
-  ]);
-}
-
-function limitText(limit: Limit): Inline {
-  const rate = `${describeRate(limit)}, by ${limit.by}`;
-  return limit.name === undefined ? rate : [rate, ', named ', code(limit.name)];
-}
-
-function alternativeField(rule: LoadedRule, other: LoadedRule): Fields[number] {
-  const serves = [code(other.id), ' may serve requests of this rule'];
-  const lacks = escapedTerms(rule, other);
-  if (lacks.length === 0) return ['Alternative', [serves, ', and keeps its terms']];
-  const text = `without its ${LIST.format(lacks)}`;
-  return ['Alternative', [serves, ' ', { text, tone: 'warning' }]];
-}
-
-function scheduleState(effect: LoadedRule['effect'], isOpen: boolean): Inline {
-  if (effect === 'deny') return isOpen ? { text: 'applies', tone: 'bad' } : 'does not apply';
-  return isOpen ? { text: 'open', tone: 'good' } : { text: 'closed', tone: 'warning' };
 }
 
 export async function budgetsLeft(client: ReadClient, key: string): Promise<Block[]> {

@@ -1,10 +1,5 @@
-/** The Key view: one key's users, versions, tokens and rules, or the list of keys. */
+/** The Key view: who has power over one key, its use, versions and tokens, or the list of keys. */
 
-import type { LoadedPolicy } from '../../../../policy/load/load.ts';
-import type { LoadedRule } from '../../../../policy/load/load-rule.ts';
-import type { AccessModel } from '../../../../policy/review/access-model.ts';
-import { usersOfKey } from '../../../../policy/review/key-users.ts';
-import { matchesPattern, type Pattern } from '../../../../policy/rule/pattern.ts';
 import type { Filter } from '../../../audit/query/filter.ts';
 import { LastmileError } from '../../../client/transport/errors.ts';
 import { lastmileLine } from '../../../common/command-hint.ts';
@@ -15,19 +10,14 @@ import { code, command, joined, paragraph } from '../../document/builders.ts';
 import type { Block, Document, Inline, Link, Stat } from '../../document/document.ts';
 import { formatPeriod, formatTime } from '../../document/format.ts';
 import { countLink, keyLink, viewLink, workloadLink } from '../../document/links.ts';
-import { activeModel } from '../../investigation/query/reviewed-policy.ts';
+import { TokenNames } from '../../investigation/query/token-names.ts';
+import type { ReviewedKey } from '../../reports/key-verdict.ts';
 import { lookupForm } from './forms.ts';
 import { freezeState } from './freezes.ts';
-import { budgetsLeft, quorumsAndWindows, waitingRequests } from './key-controls.ts';
+import { budgetsLeft, waitingRequests } from './key-controls.ts';
+import { controlBlocks, reviewOfKey, ruleTable, usedUpSections, verdictBlocks } from './key-powers.ts';
 import * as part from './parts.ts';
 import { panel, type ViewRequest } from './view.ts';
-
-interface KeyAccess {
-  readonly model: AccessModel;
-  /** The rules that name the key. */
-  readonly rules: readonly LoadedRule[];
-  readonly lifecycle: LoadedPolicy['lifecycle'];
-}
 
 export async function key(request: ViewRequest): Promise<Document> {
   const { log, period, params } = request;
@@ -44,6 +34,7 @@ export async function key(request: ViewRequest): Promise<Document> {
     keyVersions.then(outageOf, () => undefined),
     freezeState(request, 'key', name),
   ]);
+  const tokenNames = await TokenNames.read(request);
   const users = await part.usageBy(log, totals.requests, 'workload');
   const table = part.usageTable(
     users,
@@ -51,7 +42,11 @@ export async function key(request: ViewRequest): Promise<Document> {
     workloadLink,
     'It has no recorded use or denial in this period.',
   );
-  const byToken = part.usageBars(tokens, code, 'No token used it in this period.');
+  const byToken = part.usageBars(
+    tokens,
+    (serial) => code(tokenNames.nameOf(serial)),
+    'No token used it in this period.',
+  );
   const actions = [
     paragraph({ text: 'What would its compromise reach?', href: viewLink('/impact', own) }),
     // Any workload can request such a name, and a command would read it as an option.
@@ -60,10 +55,10 @@ export async function key(request: ViewRequest): Promise<Document> {
       : [command('Rotate the key', lastmileLine`keys rotate ${name} --reason '…'`), action]),
   ];
   const state = stat.value === 'Frozen' ? stat : (outage ?? stat);
-  const access = accessTo(request, name);
-  const [rules, terms, waiting, budgets] = await Promise.all([
-    panel(async () => rulesOf(request, name, await access, allowed, users, totals.gaps)),
-    panel(() => access.then(({ rules, lifecycle, model }) => quorumsAndWindows(rules, lifecycle, model.now))),
+  const asked = reviewOfKey(request, name);
+  const [review, rules, waiting, budgets] = await Promise.all([
+    part.ifAllowed(asked),
+    panel(async () => rulesOf(request, await asked, allowed, users, totals.gaps)),
     panel(() => waitingRequests(request.client, name)),
     panel(() => budgetsLeft(request.client, name)),
   ]);
@@ -71,15 +66,18 @@ export async function key(request: ViewRequest): Promise<Document> {
     title: 'Key',
     subtitle: [code(name), `, ${formatPeriod(period)}`],
     gaps: totals.gaps,
+    hasContents: true,
     sections: [
+      { blocks: await verdictBlocks(request, name, review) },
       { blocks: [...notices, { type: 'stats', stats: [...part.activityStats(totals), state] }] },
+      ...usedUpSections(review),
+      { title: 'Rules', blocks: rules },
+      ...(review ? [{ title: 'Approvers and administrators', blocks: controlBlocks(review) }] : []),
       { title: 'Waiting requests', blocks: waiting },
+      { title: 'Budgets', blocks: budgets },
       { title: 'Uses and denials', blocks: [totals.timeline] },
       { title: 'Who uses it', blocks: table },
       { title: 'Versions', blocks: versions },
-      { title: 'Rules', blocks: rules },
-      { title: 'Quorums, windows and limits', blocks: terms },
-      { title: 'Budgets', blocks: budgets },
       { title: 'Uses by token', half: true, blocks: [byToken] },
       { title: 'Actions', half: true, blocks: actions },
     ],
@@ -170,48 +168,26 @@ async function versionsTable(
   });
 }
 
-async function accessTo({ client }: ViewRequest, name: string): Promise<KeyAccess> {
-  const model = activeModel(await client.audit('GetAccess', {}));
-  const namesKey = (pattern: Pattern): boolean => matchesPattern(pattern, name.split('/'));
-  const lifecycle = model.loaded.lifecycle.filter(({ keys }) => keys === undefined || keys.some(namesKey));
-  return { model, rules: model.rulesFor(name), lifecycle };
-}
-
 /** Lists the rules that name the key, and the workloads that may use it but did not. */
 async function rulesOf(
   request: ViewRequest,
-  name: string,
-  { model, rules }: KeyAccess,
+  review: ReviewedKey,
   allowed: Filter,
   users: readonly part.Usage[],
   gaps: readonly unknown[],
 ): Promise<Block[]> {
   const byRule = await part.usageBy(request.log, allowed, 'rule');
-  const usesOf = usesIn(byRule, allowed, 'rule');
   // The audit log has no entries for `verify`.
-  const permitted = usersOfKey(model, name).filter(
+  const permitted = review.workloads.filter(
     ({ isWildcard, operations }) => !isWildcard && operations.some((operation) => operation !== 'verify'),
   );
   const subjects = await part.usageBy(request.log, allowed, 'onBehalfOf');
   const active = new Set([...users, ...subjects].filter((row) => row.allowed > 0).map((row) => row.name));
   const idle = [...new Set(permitted.map(({ identity }) => identity)).difference(active)].sort();
-  const blocks = part.table(rules, 'No rule names this key, so every request for it is denied.', {
-    Rule: ({ id }) => code(id),
-    Effect: (rule) => {
-      const { effect, dynamic } = rule;
-      if (model.isRuleFrozen(rule)) return { text: 'frozen', tone: 'warning' };
-      if (model.hasExpired(rule)) return { text: 'expired', tone: 'warning' };
-      return {
-        text: dynamic ? `${effect}, with conditions` : effect,
-        tone: effect === 'allow' ? 'good' : 'bad',
-      };
-    },
-    Workloads: ({ workloads }) =>
-      joined(workloads.map(({ text, exact }) => (exact ? workloadLink(text) : code(text)))),
-    Operations: ({ operations }) => operations.join(', '),
-    Uses: ({ id }) => usesOf(id),
-  });
-  blocks.push(...formerRules(byRule, rules));
+  const blocks = [
+    ...ruleTable(review, usesIn(byRule, allowed, 'rule')),
+    ...formerRules(byRule, review.rules),
+  ];
   const links = joined(idle.map((id) => workloadLink(id)));
   const searched = gaps.length === 0 ? 'this period' : 'the entries that were read';
   const text = [`Named by a rule, but with no recorded use in ${searched}: `, links];
@@ -219,8 +195,8 @@ async function rulesOf(
 }
 
 /** The audit log keeps the id that a rule had at each use, so a renamed rule's earlier uses are in no row. */
-function formerRules(byRule: readonly part.Usage[], rules: readonly LoadedRule[]): Block[] {
-  const current = new Set(rules.map(({ id }) => id));
+function formerRules(byRule: readonly part.Usage[], rules: ReviewedKey['rules']): Block[] {
+  const current = new Set(rules.map(({ rule }) => rule));
   const former = byRule.filter(({ name, allowed }) => name !== '' && allowed > 0 && !current.has(name));
   if (former.length === 0) return [];
   const uses = joined(former.slice(0, part.MAX_ROWS).map(({ name, uses }) => [code(name), ' (', uses, ')']));

@@ -631,12 +631,12 @@ it("a key's page says which terms of a rule each alternative lacks", async () =>
 
 it("a key's page omits an alternative that is for other keys", async () => {
   activateAlternative({ keys: ['payments/other'] });
-  expect(await text(DETAILS[1])).not.toContain('Alternative');
+  expect(await text(DETAILS[1])).not.toContain('may serve');
 });
 
 it("a key's page names a shared limit, as its budget does", async () => {
   activateAlternative();
-  expect(await text(DETAILS[1])).toContain('5 a day, by key, named `unapproved`');
+  expect(await text(DETAILS[1])).toContain('5 a day by key, named unapproved');
 });
 
 it("a key's page counts the uses under a rule that was since renamed or removed", async () => {

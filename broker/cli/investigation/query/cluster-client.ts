@@ -6,6 +6,8 @@ import { LastmileError } from '../../../client/transport/errors.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import { formatFindingId, parseFindingId } from '../../../incident/findings/finding-id.ts';
 import type { AcknowledgeAnomaliesRequest } from '../../../proto/gen/lastmile/v1/AcknowledgeAnomaliesRequest.ts';
+import type { GetAccessRequest } from '../../../proto/gen/lastmile/v1/GetAccessRequest.ts';
+import type { GetAccessResponse__Output } from '../../../proto/gen/lastmile/v1/GetAccessResponse.ts';
 import type { ListFindingsRequest } from '../../../proto/gen/lastmile/v1/ListFindingsRequest.ts';
 
 export type ClusterClient = Pick<ControlClient, 'admin' | 'audit' | 'approvals'>;
@@ -19,10 +21,12 @@ const DETECTOR_STATES = ['stalled', 'off', 'starting', 'learning', 'running'];
 
 export function clusterClient(brokers: readonly Broker[], missing: readonly string[]): ClusterClient {
   const { client } = brokers[0]!;
-  const merged: Readonly<Record<string, (request: object) => Promise<unknown>>> = {
+  const merged: Readonly<Record<string, (request: object) => Promise<unknown> | undefined>> = {
     ListFindings: (request) => listFindings(brokers, missing, request),
     AcknowledgeAnomalies: (request) => acknowledge(brokers, missing, request),
     ListTokens: () => listTokens(brokers),
+    GetAccess: (request: GetAccessRequest) =>
+      request.policyHash ? earlierPolicy(brokers, request.policyHash) : undefined,
   };
   const call = (name: string, request: unknown) =>
     merged[name]?.(request as object) as Promise<never> | undefined;
@@ -31,6 +35,16 @@ export function clusterClient(brokers: readonly Broker[], missing: readonly stri
     audit: (name, request, options) => call(name, request) ?? client.audit(name, request, options),
     approvals: (name, request, options) => client.approvals(name, request, options),
   };
+}
+
+/** A member stores only the policies that it has enforced. */
+async function earlierPolicy(brokers: readonly Broker[], policyHash: string) {
+  let response: GetAccessResponse__Output | undefined;
+  for (const { client } of brokers) {
+    response = await client.audit('GetAccess', { policyHash });
+    if (response.policy.length > 0) break;
+  }
+  return response;
 }
 
 /** `holders` are the brokers with matching findings. `unread` names the brokers that gave no response. */

@@ -129,8 +129,9 @@ export class BudgetSurvey {
     for (const one of limits) {
       const { perMs } = one.limit;
       const pages = perMs === undefined ? this.#pagesOf(one, key) : this.#fullWindows(one, perMs, key);
-      for (const page of pages)
+      for (const page of pages) {
         yield page.filter(({ left, subject }) => left === 0 && isInRules(one, subject));
+      }
     }
   }
 

@@ -81,7 +81,7 @@ export function addAccessReview(audit: Command, context: CliContext): void {
   commandsOf(audit, context)('access-review', {
     summary: 'find unused permissions, or show the powers over a key or of a person',
     description:
-      'Compare the key access that the policy permits with the uses in the audit log, listing unused permissions first, then approvers and roles. With --key, show who has power over one key now. With --person, show what one person can do under all the names that the policy links. Whatever is frozen is marked. Requires a role that can read the whole log. Without --key or --person, exit code 5 if the period starts before the log does, or a broker of the cluster was not read. With --at, exit code 5 if a part of the access at that time is not known.',
+      'Compare the key access that the policy permits with the uses in the audit log, listing unused permissions first, then approvers and roles. With --key, show who has power over one key now, which of its limits are used up, and who last changed its access. With --person, show what one person can do under all the names that the policy links. Whatever is frozen is marked. Requires a role that can read the whole log. Without --key or --person, exit code 5 if the period starts before the log does, or a broker of the cluster was not read. With --at, exit code 5 if a part of the access at that time is not known.',
     options: OPTIONS,
     examples: [
       'lastmile audit access-review --since 90d',

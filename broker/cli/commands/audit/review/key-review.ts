@@ -12,6 +12,7 @@ import { clientOf, type OpenHistory } from '../../../investigation/query/open-hi
 import { modelOf, reviewedPolicy } from '../../../investigation/query/reviewed-policy.ts';
 import { unknownNames, unknownNamesJson } from '../../../investigation/query/unknown-names.ts';
 import { unknownApprovals } from '../../../reports/access-history/past-approvals.ts';
+import { reviewKeyNow } from '../../../reports/key-review.ts';
 import type { CliContext } from '../../../shared/context.ts';
 import { isDenial } from '../../../shared/denied-request.ts';
 import type { PastInputs } from './past-review.ts';
@@ -36,7 +37,10 @@ export async function reviewKey(
   const access = past ?? (await clientOf(opened).audit('GetAccess', {}));
   const { loaded, hash } = await reviewedPolicy(context, policy, access);
   const model = modelOf(loaded, access);
-  const found = accessToKey(model, key);
+  const sources = past ? undefined : { ...opened, client: clientOf(opened) };
+  const found = sources
+    ? await reviewKeyNow(sources, model, key, policy === undefined)
+    : accessToKey(model, key);
   const hasWildcard = found.workloads.some(({ isWildcard }) => isWildcard);
   const logged = hasWildcard ? await loggedWorkloads(opened, { since, until: past?.now }) : [];
   const unknown = found.hasUsableVersion ? [] : await unknownNames(opened, [{ kind: 'key', name: key }]);

@@ -74,7 +74,11 @@ export async function reviewAt<Review extends object>(
   const found = await review({
     policy: Buffer.from(text),
     administrators: [...administrators],
-    abilities: past.abilities.map((ability) => ({ ...ability, algorithms: [...ability.algorithms] })),
+    abilities: past.abilities.map((ability) => ({
+      ...ability,
+      algorithms: [...ability.algorithms],
+      held: false,
+    })),
     frozen: [...frozen],
     granted: [],
     risks: [],

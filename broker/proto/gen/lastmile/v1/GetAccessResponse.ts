@@ -7,6 +7,7 @@ export interface _lastmile_v1_GetAccessResponse_Ability {
   'algorithms'?: (string)[];
   'rawSigning'?: (boolean);
   'typedOnly'?: (boolean);
+  'held'?: (boolean);
 }
 
 export interface _lastmile_v1_GetAccessResponse_Ability__Output {
@@ -15,6 +16,7 @@ export interface _lastmile_v1_GetAccessResponse_Ability__Output {
   'algorithms': (string)[];
   'rawSigning': (boolean);
   'typedOnly': (boolean);
+  'held': (boolean);
 }
 
 export interface _lastmile_v1_GetAccessResponse_Frozen {

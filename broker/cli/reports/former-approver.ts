@@ -1,13 +1,19 @@
 /** Finds a person whom the reviewed policy no longer links, in the policies before it. */
 
-import type { AccessModel } from '../../../../../policy/review/access-model.ts';
-import { approverSubject, type People, type Person } from '../../../../../policy/review/people.ts';
-import type { OpenHistory } from '../../../investigation/query/open-history.ts';
-import { PastPolicies } from '../../../reports/access-history/past-policies.ts';
-import { AccessTimeline } from '../../../reports/access-history/timeline.ts';
-import { storedPolicy } from '../../../reports/stored-policy.ts';
-import { isDenial } from '../../../shared/denied-request.ts';
-import { holdersOfEntries } from '../query/person/holders.ts';
+import type { AccessModel } from '../../../policy/review/access-model.ts';
+import { approverSubject, type People, type Person } from '../../../policy/review/people.ts';
+import type { History } from '../../audit/history/history.ts';
+import type { ControlClient } from '../../client/control-client.ts';
+import { isDenial } from '../shared/denied-request.ts';
+import { PastPolicies } from './access-history/past-policies.ts';
+import { AccessTimeline } from './access-history/timeline.ts';
+import { holdersOfEntries } from './approver-holders.ts';
+import { storedPolicy } from './stored-policy.ts';
+
+export interface PersonSources {
+  readonly history: History;
+  readonly brokers: readonly { readonly client: Pick<ControlClient, 'audit'> }[];
+}
 
 export interface FormerApprover {
   /** Has the names of the last policy that listed the approver, except those that are now somebody else's. */
@@ -35,7 +41,7 @@ const MAX_POLICIES = 100;
 export async function formerApprover(
   model: AccessModel,
   asked: string,
-  opened: OpenHistory,
+  opened: PersonSources,
 ): Promise<FormerApprover | undefined> {
   const policies = new PastPolicies((hash) => storedPolicy(opened.brokers, hash));
   const ends = new Map<People, string | undefined>([[model.people, undefined]]);
@@ -88,7 +94,7 @@ function departed(former: Person, present: People): Pick<FormerApprover, 'person
 }
 
 /** Newest first. */
-async function earlierPolicies({ now }: AccessModel, { history }: OpenHistory) {
+async function earlierPolicies({ now }: AccessModel, { history }: PersonSources) {
   try {
     const { found } = await history.ask((_log, logs) => AccessTimeline.read(logs), {
       about: 'selected-brokers',
