@@ -98,6 +98,12 @@ function isFinished({ verdict, isOpen }: Misuse): boolean {
   return verdict === 'contained' && !isOpen;
 }
 
+/** A role with a scope, or a member that is down, makes the verdict of every past misuse unknown. */
+function isUrgent({ verdict, isOpen, isInPeriod }: Misuse): boolean {
+  if (isOpen || verdict === 'not-contained') return true;
+  return verdict === 'unknown' && isInPeriod;
+}
+
 function rankOf(one: Misuse): number {
   if (isFinished(one)) return 2;
   return one.verdict === 'not-contained' ? 0 : 1;
@@ -106,7 +112,7 @@ function rankOf(one: Misuse): number {
 function banner(one: Misuse): Block {
   const { name, since, credentials } = one;
   const stolen = credentials?.map((digest) => credentialLink(digest, since));
-  return notice(isFinished(one) ? 'warning' : 'bad', [
+  return notice(isUrgent(one) ? 'bad' : 'warning', [
     `${titleOf(one)}: `,
     workloadLink(name),
     stolen === undefined ? '' : [', with ', joined(stolen)],

@@ -50,7 +50,7 @@ export async function overview(request: ViewRequest): Promise<Document> {
     panel(() => accessNews(request)),
     limitBlocks(request),
   ]);
-  const isWhole = detector?.problems.length === 0;
+  const isWhole = detector?.problems.length === 0 && detector.state !== 'off';
   const worst = await panel(async () =>
     headline(request, isWhole ? history : await withConfirmed(log, history)),
   );

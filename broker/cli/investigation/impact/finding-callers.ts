@@ -60,7 +60,8 @@ async function citedCallers(
   finding: LoggedFinding,
   seen: readonly Caller[],
 ): Promise<Caller[]> {
-  const { signal, workload, key, firstAt, leaves, source } = finding;
+  // A repeat after the acknowledgement raises a finding of its own.
+  const { signal, workload, key, firstAt, leaves, source, acknowledgedAt: until } = finding;
   const pages = leaves.map((leaf) => firstEntries(source.log, {}, { from: leaf, before: leaf + 1 }));
   const entries = (await Promise.all(pages)).flatMap((page) => page.entries.map(({ entry }) => entry));
   if (entries.length === 0 || entries.length < leaves.length) return [];
@@ -68,7 +69,7 @@ async function citedCallers(
   const cited = entries.filter(({ kind }) => kind !== 'refusals').map((one) => callerOf(one, finding));
   const like = async (filter: Filter): Promise<Caller[]> => [
     ...cited,
-    ...(await callersIn(log, { workload, kind: 'key-use', since: firstAt, ...filter })),
+    ...(await callersIn(log, { workload, kind: 'key-use', since: firstAt, until, ...filter })),
   ];
   switch (signal) {
     case 'canary':
@@ -81,7 +82,8 @@ async function citedCallers(
       return await like({ issuer: entries.flatMap((entry) => valuesOf(entry, 'issuer')) });
     case 'new-network': {
       const networks = cited.map(({ address }) => networkOf(address));
-      return [...cited, ...seen.filter(({ address }) => networks.includes(networkOf(address)))];
+      const inNetwork = seen.filter(({ address }) => networks.includes(networkOf(address)));
+      return [...cited, ...inNetwork.filter((one) => until === undefined || one.firstAt < until)];
     }
     default:
       return cited;

@@ -175,6 +175,14 @@ describe("the thief's part", () => {
     expect(await lead(history)).toMatch(new RegExp(`^The stolen credential ${LOOT}`));
   });
 
+  it("excludes the owner's later use of a key that the thief used first", async () => {
+    await using history = await afterUsualDay();
+    await loot(history, THIEF);
+    await history.confirm(await history.alert('first-use', THIEF, { key: 'data' }));
+    await history.use(OWNER, 'decrypt', 'data');
+    expect(await lead(history)).toMatch(new RegExp(`^The stolen credential ${LOOT}.* made 8 key uses`));
+  });
+
   it("excludes the owner's request that a burst happens to cite", async () => {
     await using history = await afterUsualDay();
     await loot(history, caller('stolen', HOME));
