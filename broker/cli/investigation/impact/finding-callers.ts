@@ -106,7 +106,7 @@ function callerOf(entry: Entry, { signal, workload, firstAt }: LoggedFinding): C
   return { credential: text('credential'), key: text('credentialKey'), address, ...once };
 }
 
-/** Suspects each caller that is new or has surged. They must have made most of the burst, or none is named. */
+/** Suspects each caller that is new, or that surged in the burst. They must have made most of it, or none is named. */
 async function burstCallers(
   log: LogQueries,
   finding: LoggedFinding,
@@ -116,26 +116,20 @@ async function burstCallers(
   const during = (since: string, until: string): Promise<Caller[]> =>
     callersIn(log, { ...countedBy(finding), since, until });
   const start = shifted(firstAt, -BURST_MS);
-  // An open finding absorbs the bursts of other callers.
-  const end = earliest(shifted(firstAt, HOUR_MS), acknowledgedAt);
-  const [burst, whole, before] = await Promise.all([
+  const [before, burst, whileOpen] = await Promise.all([
+    during(shifted(start, -BURST_MS), start),
     during(start, earliest(shifted(firstAt, BURST_MS), shifted(raisedAt, 1))),
-    during(start, end),
-    during(shifted(start, Date.parse(start) - Date.parse(end)), start),
+    // An open finding absorbs the bursts of other callers.
+    during(start, earliest(shifted(firstAt, HOUR_MS), acknowledgedAt)),
   ]);
   const known = new Set(seen.filter((one) => one.firstAt < start).map(idOf));
   const usual = new Map(before.map((one) => [idOf(one), one.count]));
-  const inBurst = new Map(burst.map((one) => [idOf(one), one.count]));
-  const burstTotal = totalOf(burst);
-  const wholeTotal = totalOf(whole);
-  const suspects = whole.filter((one) => {
-    const id = idOf(one);
-    if (!known.has(id)) return true;
-    if ((inBurst.get(id) ?? 0) > burstTotal / 2) return true;
-    return one.count >= wholeTotal / 4 && one.count > 2 * (usual.get(id) ?? 0);
-  });
-  const ids = new Set(suspects.map(idOf));
-  return totalOf(burst.filter((one) => ids.has(idOf(one)))) > burstTotal / 2 ? suspects : [];
+  const total = totalOf(burst);
+  const isNew = (one: Caller): boolean => !known.has(idOf(one));
+  const hasSurged = (one: Caller): boolean =>
+    one.count > total / 2 || (one.count > total / 4 && one.count > 2 * (usual.get(idOf(one)) ?? 0));
+  const suspects = burst.filter((one) => isNew(one) || hasSurged(one));
+  return totalOf(suspects) > total / 2 ? [...suspects, ...whileOpen.filter(isNew)] : [];
 }
 
 function countedBy({ signal, workload }: LoggedFinding): Filter {

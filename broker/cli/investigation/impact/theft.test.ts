@@ -183,11 +183,12 @@ describe("the thief's part", () => {
     expect(await lead(history)).toMatch(new RegExp(`^The stolen credential ${LOOT}.* made 8 key uses`));
   });
 
-  it("excludes the owner's request that a burst happens to cite", async () => {
+  it("excludes the owner's request that a burst happens to cite, and the owner's load after it", async () => {
     await using history = await afterUsualDay();
     await loot(history, caller('stolen', HOME));
     await history.alert('unusual-rate', { ...OWNER, key: 'jwt', decision: 'allow', reason: undefined });
-    expect(await lead(history)).toMatch(new RegExp(`^The suspect credential ${LOOT}.* made 8 key uses`));
+    await history.use(OWNER, 'sign', 'jwt', 4);
+    expect(await lead(history)).toMatch(new RegExp(`^The suspect credential ${LOOT}.* made 12 key uses`));
   });
 
   it.each([IMPACT, `/impact?credential=${OWNER.credential}`])(
