@@ -54,6 +54,9 @@ export async function overview(request: ViewRequest): Promise<Document> {
   const worst = await panel(async () =>
     headline(request, isWhole ? history : await withConfirmed(log, history)),
   );
+  const { banners = [], remarks = [] } = Object.groupBy(worst, ({ type }) =>
+    type === 'notice' ? 'banners' : 'remarks',
+  );
   const share = PERCENT.format(totals.denials / Math.max(1, totals.uses + totals.denials + totals.rejected));
   const [uses, denials, ...rejections] = part.activityStats(totals);
   const stats: Stat[] = [
@@ -72,7 +75,7 @@ export async function overview(request: ViewRequest): Promise<Document> {
     subtitle: formatPeriod(period),
     gaps: [...totals.gaps, ...(detector?.problems ?? [])],
     sections: [
-      { blocks: [...worst, ...limits.notices, ...news, { type: 'stats', stats }] },
+      { blocks: [...banners, ...limits.notices, ...news, { type: 'stats', stats }, ...remarks] },
       { title: 'Alarms', blocks: [...alarms, ...limits.caveats] },
       { title: 'Uses and denials', blocks: [{ ...totals.timeline, markers, markerName: 'Open findings' }] },
       { title: 'Open findings', blocks: findings },

@@ -216,7 +216,7 @@ export function otherUseTables(compromise: Compromise, limit: number): Table[] {
       },
     ),
     table(
-      "Keys that are at risk only if the other use was the thief's too",
+      "Further harm to keys, if the other use was the thief's too",
       { count: keys.length, listed: keys.slice(0, limit) },
       { Key, Now: standingOf },
     ),

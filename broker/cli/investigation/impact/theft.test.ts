@@ -90,7 +90,7 @@ describe.each([[['a']], [['a', 'b']]])('a stolen certificate, in the logs %j', (
       .map(({ title }) => title);
     expect(titles).toEqual([
       "The workload's other use",
-      "Keys that are at risk only if the other use was the thief's too",
+      "Further harm to keys, if the other use was the thief's too",
       "If the other use was the thief's too",
     ]);
     expect(renderMarkdown(page)).toMatch(/compromise jwt@1.*other use.*compromise webhook@1/s);
