@@ -1,10 +1,8 @@
-/** Runs `lastmile console` for the auditor, and reads the changes on its Access view. */
+/** Runs `lastmile console` for the auditor, and fetches its pages without a browser. */
 
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { MAIN } from '../../../fakes/commands/run-command.ts';
-
-const ENTITIES = { amp: '&', lt: '<', gt: '>', quot: '"', '#39': "'" };
 
 export async function openConsole(directory: string) {
   const args = [MAIN, 'console', '--instance', directory, '--as', 'auditor', '--timeout', '60'];
@@ -15,10 +13,20 @@ export async function openConsole(directory: string) {
   const { headers } = await fetch(address, { redirect: 'manual' });
   const base = new URL(headers.get('location')!, address);
   const [cookie] = headers.get('set-cookie')!.split(';');
+  const get = (address: string) => fetch(new URL(address, base), { headers: { cookie } });
   return {
+    /** Takes an address such as `key?name=payments/jwt`, or a link of a page. */
+    get,
+    /** Sends a file as the page's script does, and returns the answer's page. */
+    upload: (name: string, body: Uint8Array) =>
+      fetch(`${base}find?${new URLSearchParams({ name })}`, {
+        method: 'POST',
+        headers: { cookie, 'content-type': 'application/octet-stream' },
+        body,
+      }),
     /** Returns the text of each listed change, by the entry that it cites. */
     async changes(period: { since: string; until: string }): Promise<Map<number, string>> {
-      const response = await fetch(`${base}access?${new URLSearchParams(period)}`, { headers: { cookie } });
+      const response = await get(`access?${new URLSearchParams(period)}`);
       const page = await response.text();
       if (!response.ok) throw new Error(`the console answered ${response.status}: ${page}`);
       const section = page.slice(page.lastIndexOf('Changes, most dangerous first'));
@@ -35,6 +43,6 @@ export async function openConsole(directory: string) {
   };
 }
 
-function textOf(html: string): string {
-  return html.replaceAll(/<[^>]*>/g, '').replaceAll(/&(#?\w+);/g, (whole, name) => ENTITIES[name] ?? whole);
+export function textOf(html: string): string {
+  return html.replaceAll(/<[^>]*>/g, '').replaceAll(/&#(\d+);/g, (_, code) => String.fromCharCode(code));
 }
