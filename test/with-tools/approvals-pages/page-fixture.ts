@@ -2,7 +2,7 @@
 
 import { createHash } from 'node:crypto';
 import type { Page, Request, Route } from 'playwright-core';
-import { afterAll, afterEach, beforeAll, beforeEach, expect } from 'vitest';
+import { afterAll, afterEach, beforeAll, beforeEach, expect, vi } from 'vitest';
 import { createPageApprovals } from '../../../broker/api/approver-pages/server/page-approvals.ts';
 import { ApproverPages } from '../../../broker/api/approver-pages/server/webauthn-pages.ts';
 import { SignIns } from '../../../broker/api/approver-pages/server/webauthn-sign-in.ts';
@@ -173,19 +173,14 @@ export class PageFixture {
     await this.page.click('#reject');
   }
 
-  /** Moves the page's clock on until `locator` is visible. A read that is under way can swallow one step. */
-  async tickUntil(selector: string, hasText: string | RegExp = ''): Promise<void> {
+  /** Moves the page's clock on until the element is visible. A read that is under way can swallow one step. */
+  async tickUntil(selector: string, hasText: string | RegExp): Promise<void> {
     const target = this.page.locator(selector, { hasText });
-    await expect
-      .poll(
-        async () => {
-          const isVisible = await target.isVisible();
-          if (!isVisible) await this.page.clock.fastForward(REFRESH_MS);
-          return isVisible;
-        },
-        { interval: 250 },
-      )
-      .toBe(true);
+    const step = async (): Promise<void> => {
+      await this.page.clock.fastForward(REFRESH_MS);
+      await target.waitFor({ timeout: REFRESH_MS });
+    };
+    await vi.waitFor(step, { timeout: 60_000 });
   }
 
   /** Makes the next call of this name fail. `release` lets a late one go on, and waits for its end. */

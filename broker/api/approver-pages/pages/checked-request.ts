@@ -9,7 +9,7 @@ const APPROVAL_DOMAIN = 'lastmile-act-v1\0';
 /** Must equal `CONTENT_DOMAIN` in the same file. */
 const CONTENT_DOMAIN = 'lastmile-content-v1\0';
 
-export interface Attachment {
+interface Attachment {
   /** Set only if they match the digest in the document. */
   readonly bytes?: Uint8Array<ArrayBuffer>;
   /** Proves to the broker that the bytes were fetched. Without one, the approver can only reject. */
@@ -40,10 +40,11 @@ export async function readRequest(
 ): Promise<CheckedRequest> {
   const detail = await call<ApprovalDetail & SignedIn>('approval', { id }, signal);
   const challenge = await sha256(new TextEncoder().encode(APPROVAL_DOMAIN + detail.document));
-  if (toHex(challenge).slice(0, 32) !== id || detail.id !== id)
+  if (toHex(challenge).slice(0, 32) !== id || detail.id !== id) {
     throw new Error(
       'the document does not match the approval id: do not approve it, and tell your administrator',
     );
+  }
   const request = JSON.parse(detail.document) as SignedRequest;
   const bareDigest = await checkedDigest(request.content, detail.digest);
   const attachment = previous?.attachment.isFetched
@@ -55,8 +56,9 @@ export async function readRequest(
 async function checkedDigest(content: SignedRequest['content'], hex = ''): Promise<string> {
   if (content.kind !== 'not-shown' || hex === '') return '';
   const bytes = Uint8Array.from(hex.match(/../g) ?? [], (pair) => Number.parseInt(pair, 16));
-  if (toBase64Url(await sha256(bytes)) !== content.sha256)
+  if (toBase64Url(await sha256(bytes)) !== content.sha256) {
     throw new Error('the digest does not match the hash in this request: do not approve it');
+  }
   return toHex(bytes);
 }
 

@@ -30,7 +30,8 @@ export function onReasonInput(): void {
 
 export function typedReason(): string {
   const reason = box.value.trim().toWellFormed();
-  if (reason === '')
+  if (reason === '') {
     throw new Error('enter a reason: it is shown to the requester and recorded in the audit log');
+  }
   return reason;
 }

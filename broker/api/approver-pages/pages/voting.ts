@@ -146,8 +146,9 @@ function isRecorded({ kind, approver }: Ballot, { vote, votes }: ApprovalDetail)
 
 function recordedText(kind: Ballot['kind'], known: VoteResult | ApprovalDetail): string {
   if (kind === 'approval') return `Your approval is recorded. ${stateText(known)}`.trimEnd();
-  if ('used' in known && known.used > 0)
+  if ('used' in known && known.used > 0) {
     return `Rejected. Uses already spent: ${known.used} of ${known.uses}.`;
+  }
   return 'Rejected.';
 }
 

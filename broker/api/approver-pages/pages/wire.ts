@@ -49,8 +49,9 @@ export async function callApi<T>(name: PageCallName, body: object, signal?: Abor
   }
   // A proxy may answer in the broker's place, also with JSON.
   if (answer?.ok === true && answer.body instanceof Object) return answer.body as T;
-  if (answer?.ok === false && typeof answer.reason === 'string')
+  if (answer?.ok === false && typeof answer.reason === 'string') {
     throw new Refused(answer.reason, answer.message);
+  }
   throw new Refused('unavailable', 'the broker did not answer');
 }
 
@@ -82,9 +83,11 @@ export function toHex(bytes: Uint8Array): string {
 
 /** Returns a message for a failed WebAuthn call. Browsers deliberately withhold the exact cause. */
 export function passkeyErrorMessage(error: unknown): string {
-  if (error instanceof DOMException && error.name === 'NotAllowedError')
+  if (error instanceof DOMException && error.name === 'NotAllowedError') {
     return 'the passkey was not used: the prompt was cancelled or timed out, or this device has no passkey for this site';
-  if (error instanceof DOMException && error.name === 'InvalidStateError')
+  }
+  if (error instanceof DOMException && error.name === 'InvalidStateError') {
     return 'this device already has a passkey for that id: its entry is below';
+  }
   return error instanceof Error ? error.message : String(error);
 }
