@@ -5,6 +5,7 @@ import { logsOf } from '../../../audit/query/multi-log.ts';
 import { notice } from '../../document/builders.ts';
 import type { Block, Inline } from '../../document/document.ts';
 import { formatCount } from '../../document/format.ts';
+import { messageText } from '../../document/message.ts';
 import { accessChanges } from '../../reports/access-history/access-changes.ts';
 import { storedPolicy } from '../../reports/stored-policy.ts';
 import type { ViewRequest } from './view.ts';
@@ -22,7 +23,8 @@ export async function accessNews({ client, log, period }: ViewRequest): Promise<
     if (texts.length === 0) return [];
     const rest = texts.length - MAX_SENTENCES;
     const more = rest > 0 ? `; and ${formatCount(rest)} more` : '';
-    return [notice('warning', [`${title}: ${texts.slice(0, MAX_SENTENCES).join('; ')}${more}. `, CHANGES])];
+    const first = messageText(texts.slice(0, MAX_SENTENCES).join('; '));
+    return [notice('warning', [`${title}: `, first, `${more}. `, CHANGES])];
   };
   const unread = notice('warning', ['Some changes of the policy could not be read in full. ', CHANGES]);
   return [
