@@ -122,8 +122,9 @@ function widerRole({ name }: FactDifference, { before, after }: Context): Conseq
 function newTenantOwner(difference: FactDifference, { before, after }: Context): Consequence | undefined {
   const { name } = difference;
   const tenant = itemOf(after.tenants, name);
-  if (tenant === undefined || !isNewHolder(difference, itemOf(before.tenants, name)?.owners))
+  if (tenant === undefined || !isNewHolder(difference, itemOf(before.tenants, name)?.owners)) {
     return undefined;
+  }
   return andSoCan(tenantPower(tenant));
 }
 

@@ -145,8 +145,9 @@ export class Voters {
       const [worst] = ballots;
       if (worst === undefined) return undefined;
       const subjects = ballots.slice(0, MAX_BALLOTS).map(({ subject }) => subject);
-      if (ballots.length > MAX_BALLOTS)
+      if (ballots.length > MAX_BALLOTS) {
         subjects.push(`requests under ${ballots.length - MAX_BALLOTS} more rules`);
+      }
       return { rank: worst.rank, text: `approve ${subjects.join('; ')}` };
     });
   }
