@@ -18,8 +18,8 @@ import { keyLink, personLink, sectionLink, workloadLink } from '../../document/l
 import { activeModel } from '../../investigation/query/reviewed-policy.ts';
 import { TokenNames } from '../../investigation/query/token-names.ts';
 import { accessChanges } from '../../reports/access-history/access-changes.ts';
-import { marksOf } from '../../reports/key-access.ts';
-import { someNames } from '../../reports/key-verdict.ts';
+import { marksOf } from '../../reports/access-review/key-access.ts';
+import { someNames } from '../../reports/access-review/key-verdict.ts';
 import { storedPolicy } from '../../reports/stored-policy.ts';
 import { type Fold, foldedChanges, foldedTable, foldOf } from './access-folds.ts';
 import { frozenLink } from './impact-links.ts';

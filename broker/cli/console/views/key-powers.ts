@@ -11,16 +11,16 @@ import type { Block, Inline, Link, Section } from '../../document/document.ts';
 import { formatCount } from '../../document/format.ts';
 import { messageText } from '../../document/message.ts';
 import { activeModel } from '../../investigation/query/reviewed-policy.ts';
-import { list } from '../../reports/blocks.ts';
-import { controlLists, lackText } from '../../reports/key-access.ts';
-import { reviewKeyNow } from '../../reports/key-review.ts';
+import { controlLists, lackText } from '../../reports/access-review/key-access.ts';
+import { reviewKeyNow } from '../../reports/access-review/key-review.ts';
 import {
   identityLink,
   keyVerdict,
   limitSentences,
   type ReviewedKey,
   someNames,
-} from '../../reports/key-verdict.ts';
+} from '../../reports/access-review/key-verdict.ts';
+import { list } from '../../reports/blocks.ts';
 import { usedUpLimits, usedUpText } from '../../reports/used-up-limits.ts';
 import { MAX_ROWS } from './parts.ts';
 import type { ViewRequest } from './view.ts';

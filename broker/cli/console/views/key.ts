@@ -11,7 +11,7 @@ import type { Block, Document, Inline, Link, Stat } from '../../document/documen
 import { formatPeriod, formatTime } from '../../document/format.ts';
 import { countLink, keyLink, viewLink, workloadLink } from '../../document/links.ts';
 import { TokenNames } from '../../investigation/query/token-names.ts';
-import type { ReviewedKey } from '../../reports/key-verdict.ts';
+import type { ReviewedKey } from '../../reports/access-review/key-verdict.ts';
 import { lookupForm } from './forms.ts';
 import { freezeState } from './freezes.ts';
 import { budgetsLeft, waitingRequests } from './key-controls.ts';

@@ -10,12 +10,12 @@ import { code, command, joined, notice, paragraph } from '../../document/builder
 import type { Block, Document, Inline } from '../../document/document.ts';
 import { formatCount } from '../../document/format.ts';
 import { personLink, workloadLink } from '../../document/links.ts';
+import { powerClauses, sentenceOf } from '../../reports/access-review/person-access.ts';
+import { answerConclusion, answerLists } from '../../reports/access-review/person-answer.ts';
+import { lookUpPerson } from '../../reports/access-review/person-lookup.ts';
 import { list } from '../../reports/blocks.ts';
 import { linkedPeople } from '../../reports/linked-people.ts';
 import { otherPowersText } from '../../reports/linked-powers.ts';
-import { powerClauses, sentenceOf } from '../../reports/person-access.ts';
-import { answerConclusion, answerLists } from '../../reports/person-answer.ts';
-import { lookUpPerson } from '../../reports/person-lookup.ts';
 import { type Fold, foldedTable } from './access-folds.ts';
 import { lookupForm } from './forms.ts';
 import type { ViewRequest } from './view.ts';

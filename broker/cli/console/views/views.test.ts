@@ -577,10 +577,12 @@ it.each([
 });
 
 it("a person's page doubts the spelling only of an ID that neither the policy nor the log has", async () => {
-  answers['GetAccess'] = { policy: Buffer.from('version: 1\n'), abilities: [], frozen: [] };
-  expect(await text(`/access?person=${API}`)).toContain('check its spelling');
+  const now = new Date(fixture.clock.now()).toISOString();
+  const policy = Buffer.from('version: 1\n');
+  answers['GetAccess'] = { policy, administrators: [], abilities: [], frozen: [], now };
+  expect(await text(`/access?person=${API}`)).toContain('has never known');
   await log.append(draftOf('api'));
-  expect(await text(`/access?person=${API}`)).not.toContain('check its spelling');
+  expect(await text(`/access?person=${API}`)).not.toMatch(/has never known|check its spelling/);
 });
 
 it('the Access view credits a role that may only read with no change', async () => {

@@ -17,7 +17,7 @@ import { requireComplete } from '../../../investigation/query/gap-output.ts';
 import { ALSO, HISTORY, type OpenHistory } from '../../../investigation/query/open-history.ts';
 import { type Access, modelOf, reviewedPolicy } from '../../../investigation/query/reviewed-policy.ts';
 import { unknownNamesText } from '../../../investigation/query/unknown-names.ts';
-import { keyReviewScreen, keyReviewText } from '../../../reports/key-access.ts';
+import { keyReviewScreen, keyReviewText } from '../../../reports/access-review/key-access.ts';
 import { commandsOf } from '../../../runner/runner.ts';
 import type { CliContext } from '../../../shared/context.ts';
 import type { FlagsOf } from '../../../shared/options.ts';

@@ -12,7 +12,7 @@ import { clientOf, type OpenHistory } from '../../../investigation/query/open-hi
 import { modelOf, reviewedPolicy } from '../../../investigation/query/reviewed-policy.ts';
 import { unknownNames, unknownNamesJson } from '../../../investigation/query/unknown-names.ts';
 import { unknownApprovals } from '../../../reports/access-history/past-approvals.ts';
-import { reviewKeyNow } from '../../../reports/key-review.ts';
+import { reviewKeyNow } from '../../../reports/access-review/key-review.ts';
 import type { CliContext } from '../../../shared/context.ts';
 import { isDenial } from '../../../shared/denied-request.ts';
 import type { PastInputs } from './past-review.ts';

@@ -3,8 +3,8 @@
 import { InvalidArgumentError } from 'commander';
 import { clientOf, type OpenHistory } from '../../../investigation/query/open-history.ts';
 import { type Access, modelOf, reviewedPolicy } from '../../../investigation/query/reviewed-policy.ts';
-import { answerConclusion, answerLists } from '../../../reports/person-answer.ts';
-import { lookUpPerson, type PersonAnswer } from '../../../reports/person-lookup.ts';
+import { answerConclusion, answerLists } from '../../../reports/access-review/person-answer.ts';
+import { lookUpPerson, type PersonAnswer } from '../../../reports/access-review/person-lookup.ts';
 import type { CliContext } from '../../../shared/context.ts';
 import { list, paragraph } from '../../../shared/layout.ts';
 import { screenText } from '../../../shared/screen.ts';

@@ -6,7 +6,7 @@ import { parseSpiffeIdPattern } from '../../../../../policy/rule/pattern.ts';
 import { commandName } from '../../../../common/command-hint.ts';
 import { coverageText, incompleteText } from '../../../investigation/query/gap-output.ts';
 import { section } from '../../../investigation/query/reviewed-policy.ts';
-import { approverNames, marksOf, withMarks } from '../../../reports/key-access.ts';
+import { approverNames, marksOf, withMarks } from '../../../reports/access-review/key-access.ts';
 import type { CliContext } from '../../../shared/context.ts';
 import { fields } from '../../../shared/output.ts';
 import type { UseReview } from './access-review.ts';

@@ -1,19 +1,19 @@
 /** Decides whether a change of access affected one key's users, approvers, administrators or limits. */
 
-import type { FactDifference } from '../diff/access-facts.ts';
-import { namesIn } from '../diff/fact-sentences.ts';
-import { isCaveat } from '../diff/logged-lines.ts';
-import type { LoadedRule } from '../load/load-rule.ts';
-import type { PolicyDocument } from '../load/policy-text.ts';
-import { canonical } from '../names/canonical.ts';
-import { ALL_OPERATIONS, OPERATIONS, PURPOSE_OF } from '../operations.ts';
-import { parseCalendarDates } from '../rule/calendar-dates.ts';
-import { matchesPattern, type Pattern } from '../rule/pattern.ts';
-import { roleMethodMatches } from '../schema/vocabulary.ts';
-import type { AccessModel } from './access-model.ts';
-import { matchesId } from './frozen.ts';
-import { type KeyAccess, managingMethods } from './key-access.ts';
-import { exactPattern } from './people.ts';
+import type { FactDifference } from '../../../../policy/diff/access-facts.ts';
+import { namesIn } from '../../../../policy/diff/fact-sentences.ts';
+import { isCaveat } from '../../../../policy/diff/logged-lines.ts';
+import type { LoadedRule } from '../../../../policy/load/load-rule.ts';
+import type { PolicyDocument } from '../../../../policy/load/policy-text.ts';
+import { canonical } from '../../../../policy/names/canonical.ts';
+import { ALL_OPERATIONS, OPERATIONS, PURPOSE_OF } from '../../../../policy/operations.ts';
+import type { AccessModel } from '../../../../policy/review/access-model.ts';
+import { matchesId } from '../../../../policy/review/frozen.ts';
+import { type KeyAccess, managingMethods } from '../../../../policy/review/key-access.ts';
+import { exactPattern } from '../../../../policy/review/people.ts';
+import { parseCalendarDates } from '../../../../policy/rule/calendar-dates.ts';
+import { matchesPattern, type Pattern } from '../../../../policy/rule/pattern.ts';
+import { roleMethodMatches } from '../../../../policy/schema/vocabulary.ts';
 
 /** Returns the part of an item's terms that applies to the key, or undefined if none does. */
 type Projection = (terms: PolicyDocument) => unknown;

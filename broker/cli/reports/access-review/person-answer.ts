@@ -1,10 +1,10 @@
 /** Words the answer to the lookup of a person, with its doubts about the name. */
 
-import { advice, suggest, type Text } from '../../common/advice.ts';
-import { lastmileLine } from '../../common/command-hint.ts';
-import { formatTime } from '../document/format.ts';
-import { unknownNameText } from '../investigation/query/unknown-names.ts';
-import { someOf } from '../shared/screen.ts';
+import { advice, suggest, type Text } from '../../../common/advice.ts';
+import { lastmileLine } from '../../../common/command-hint.ts';
+import { formatTime } from '../../document/format.ts';
+import { unknownNameText } from '../../investigation/query/unknown-names.ts';
+import { someOf } from '../../shared/screen.ts';
 import { type PersonReview, personConclusion, personLists } from './person-access.ts';
 import type { Lookup, PersonAnswer } from './person-lookup.ts';
 

@@ -1,8 +1,8 @@
 /** Puts the powers of one person in sentences, for the command line and the console. */
 
-import { ADMINISTRATORS_ROLE } from '../../../policy/load/load-roles.ts';
-import type { Guarded } from '../../../policy/review/access-model.ts';
-import { canDestroy, methodNames } from '../../../policy/review/method-names.ts';
+import { ADMINISTRATORS_ROLE } from '../../../../policy/load/load-roles.ts';
+import type { Guarded } from '../../../../policy/review/access-model.ts';
+import { canDestroy, methodNames } from '../../../../policy/review/method-names.ts';
 import type {
   HeldRole,
   HeldRule,
@@ -10,10 +10,10 @@ import type {
   Holding,
   PersonAccess,
   Vote,
-} from '../../../policy/review/person-access.ts';
-import { someOf } from '../shared/screen.ts';
+} from '../../../../policy/review/person-access.ts';
+import { someOf } from '../../shared/screen.ts';
+import { plural } from '../linked-powers.ts';
 import { withMarks } from './key-access.ts';
-import { plural } from './linked-powers.ts';
 
 export interface PersonReview extends Omit<PersonAccess, 'rules'> {
   readonly rules: readonly HeldRuleWithKeys[];

@@ -1,17 +1,17 @@
 /** Finds a person by any name, also one who has left, for `audit access-review --person` and the console. */
 
-import type { AccessModel } from '../../../policy/review/access-model.ts';
-import type { Person } from '../../../policy/review/people.ts';
-import { accessOfPerson, withKeys } from '../../../policy/review/person-access.ts';
-import { nearestNames } from '../../common/text/nearest-names.ts';
+import type { AccessModel } from '../../../../policy/review/access-model.ts';
+import type { Person } from '../../../../policy/review/people.ts';
+import { accessOfPerson, withKeys } from '../../../../policy/review/person-access.ts';
+import { nearestNames } from '../../../common/text/nearest-names.ts';
 import {
   type AskedName,
   type UnknownName,
   unknownNames,
   unknownNamesJson,
-} from '../investigation/query/unknown-names.ts';
+} from '../../investigation/query/unknown-names.ts';
+import { hasActed } from '../has-acted.ts';
 import { type FormerApprover, formerApprover, type PersonSources } from './former-approver.ts';
-import { hasActed } from './has-acted.ts';
 import type { PersonReview } from './person-access.ts';
 
 export interface Lookup {

@@ -1,27 +1,27 @@
 /** Finds the latest change that affected one key's users, approvers, administrators or limits. */
 
-import type { FactDifference } from '../../../policy/diff/access-facts.ts';
-import { sentenceOf } from '../../../policy/diff/fact-sentences.ts';
-import { byRank } from '../../../policy/diff/gain-ranks.ts';
-import { type RankedDifference, rankChange } from '../../../policy/diff/ranked-change.ts';
-import type { KeyScope } from '../../../policy/review/key-scope.ts';
-import type { History } from '../../audit/history/history.ts';
-import { messagesOf, verdictOf } from '../../audit/history/verdict.ts';
-import { LastmileError } from '../../client/transport/errors.ts';
-import { CliError } from '../../common/errors/cli-error.ts';
-import { plainText } from '../document/builders.ts';
-import { formatTime } from '../document/format.ts';
-import { isDenial } from '../shared/denied-request.ts';
-import { type Approved, Votes } from './access-history/approvals.ts';
-import { MANIFEST } from './access-history/deployments.ts';
-import { administratorDifferences, compareModels, freezeDifferences } from './access-history/differences.ts';
-import { PastPolicies } from './access-history/past-policies.ts';
-import type { AccessStep } from './access-history/steps.ts';
-import { AccessTimeline } from './access-history/timeline.ts';
-import { fileChanges } from './access-history/trust-changes.ts';
-import { byline } from './blocks.ts';
-import { byTime, type Change, changesOf, describeChange, type Logs, listOf } from './log-records.ts';
-import type { ReadPolicy } from './stored-policy.ts';
+import type { FactDifference } from '../../../../policy/diff/access-facts.ts';
+import { sentenceOf } from '../../../../policy/diff/fact-sentences.ts';
+import { byRank } from '../../../../policy/diff/gain-ranks.ts';
+import { type RankedDifference, rankChange } from '../../../../policy/diff/ranked-change.ts';
+import type { History } from '../../../audit/history/history.ts';
+import { messagesOf, verdictOf } from '../../../audit/history/verdict.ts';
+import { LastmileError } from '../../../client/transport/errors.ts';
+import { CliError } from '../../../common/errors/cli-error.ts';
+import { plainText } from '../../document/builders.ts';
+import { formatTime } from '../../document/format.ts';
+import { isDenial } from '../../shared/denied-request.ts';
+import { type Approved, Votes } from '../access-history/approvals.ts';
+import { MANIFEST } from '../access-history/deployments.ts';
+import { administratorDifferences, compareModels, freezeDifferences } from '../access-history/differences.ts';
+import { PastPolicies } from '../access-history/past-policies.ts';
+import type { AccessStep } from '../access-history/steps.ts';
+import { AccessTimeline } from '../access-history/timeline.ts';
+import { fileChanges } from '../access-history/trust-changes.ts';
+import { byline } from '../blocks.ts';
+import { byTime, type Change, changesOf, describeChange, type Logs, listOf } from '../log-records.ts';
+import type { ReadPolicy } from '../stored-policy.ts';
+import type { KeyScope } from './key-scope.ts';
 
 export interface KeyChange extends Approved {
   readonly time: string;

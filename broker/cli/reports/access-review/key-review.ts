@@ -1,14 +1,14 @@
 /** Answers who has power over one key now, for `audit access-review --key` and the key's page in the console. */
 
-import type { AccessModel } from '../../../policy/review/access-model.ts';
-import { accessToKey } from '../../../policy/review/key-access.ts';
-import { KeyScope } from '../../../policy/review/key-scope.ts';
-import type { History } from '../../audit/history/history.ts';
-import type { ControlClient } from '../../client/control-client.ts';
+import type { AccessModel } from '../../../../policy/review/access-model.ts';
+import { accessToKey } from '../../../../policy/review/key-access.ts';
+import type { History } from '../../../audit/history/history.ts';
+import type { ControlClient } from '../../../client/control-client.ts';
+import { storedPolicy } from '../stored-policy.ts';
+import { usedUpLimits } from '../used-up-limits.ts';
 import { lastChangeOfKey } from './key-last-change.ts';
+import { KeyScope } from './key-scope.ts';
 import type { ReviewedKey } from './key-verdict.ts';
-import { storedPolicy } from './stored-policy.ts';
-import { usedUpLimits } from './used-up-limits.ts';
 
 interface Sources {
   readonly history: History;

@@ -1,14 +1,14 @@
 /** Finds a person whom the reviewed policy no longer links, in the policies before it. */
 
-import type { AccessModel } from '../../../policy/review/access-model.ts';
-import { approverSubject, type People, type Person } from '../../../policy/review/people.ts';
-import type { History } from '../../audit/history/history.ts';
-import type { ControlClient } from '../../client/control-client.ts';
-import { isDenial } from '../shared/denied-request.ts';
-import { PastPolicies } from './access-history/past-policies.ts';
-import { AccessTimeline } from './access-history/timeline.ts';
+import type { AccessModel } from '../../../../policy/review/access-model.ts';
+import { approverSubject, type People, type Person } from '../../../../policy/review/people.ts';
+import type { History } from '../../../audit/history/history.ts';
+import type { ControlClient } from '../../../client/control-client.ts';
+import { isDenial } from '../../shared/denied-request.ts';
+import { PastPolicies } from '../access-history/past-policies.ts';
+import { AccessTimeline } from '../access-history/timeline.ts';
+import { storedPolicy } from '../stored-policy.ts';
 import { holdersOfEntries } from './approver-holders.ts';
-import { storedPolicy } from './stored-policy.ts';
 
 export interface PersonSources {
   readonly history: History;

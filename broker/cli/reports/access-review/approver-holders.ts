@@ -5,7 +5,7 @@
  * the id are one person with new keys, unless their SPIFFE IDs differ: then the id has passed to somebody else.
  */
 
-import type { People, Person } from '../../../policy/review/people.ts';
+import type { People, Person } from '../../../../policy/review/people.ts';
 
 export interface Holder {
   /** Their latest id. If that has passed to somebody else, their latest SPIFFE ID. */

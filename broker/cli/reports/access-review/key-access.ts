@@ -1,15 +1,15 @@
 /** Writes the review of one key for people: the conclusion, then who holds each power. */
 
-import type { Approval, Identity, RoleHolder } from '../../../policy/review/access-model.ts';
-import type { KeyAccess, Power } from '../../../policy/review/key-access.ts';
-import type { KeyRule } from '../../../policy/review/key-rules.ts';
-import type { KeyUser } from '../../../policy/review/key-users.ts';
-import type { Text } from '../../common/advice.ts';
-import { textOf } from '../document/builders.ts';
-import { listItem, paragraph } from '../shared/layout.ts';
-import { type ScreenList, screenText, someOf } from '../shared/screen.ts';
+import type { Approval, Identity, RoleHolder } from '../../../../policy/review/access-model.ts';
+import type { KeyAccess, Power } from '../../../../policy/review/key-access.ts';
+import type { KeyRule } from '../../../../policy/review/key-rules.ts';
+import type { KeyUser } from '../../../../policy/review/key-users.ts';
+import type { Text } from '../../../common/advice.ts';
+import { textOf } from '../../document/builders.ts';
+import { listItem, paragraph } from '../../shared/layout.ts';
+import { type ScreenList, screenText, someOf } from '../../shared/screen.ts';
+import { usedUpText } from '../used-up-limits.ts';
 import { keyVerdict, type ReviewedKey } from './key-verdict.ts';
-import { usedUpText } from './used-up-limits.ts';
 
 interface KeyReview extends ReviewedKey {
   /** `seen` lists the workloads in the audit log that a wildcard matches. */

@@ -1,15 +1,15 @@
 /** Words the conclusion of a key's review. The command line and the console show the same sentences. */
 
-import type { Approval, RoleHolder } from '../../../policy/review/access-model.ts';
-import type { KeyAccess } from '../../../policy/review/key-access.ts';
-import type { KeyUser } from '../../../policy/review/key-users.ts';
-import { code, joined } from '../document/builders.ts';
-import type { Inline, Link } from '../document/document.ts';
-import { formatCount, formatTime } from '../document/format.ts';
-import { personLink, workloadLink } from '../document/links.ts';
-import { approvedText } from './access-history/access-changes.ts';
+import type { Approval, RoleHolder } from '../../../../policy/review/access-model.ts';
+import type { KeyAccess } from '../../../../policy/review/key-access.ts';
+import type { KeyUser } from '../../../../policy/review/key-users.ts';
+import { code, joined } from '../../document/builders.ts';
+import type { Inline, Link } from '../../document/document.ts';
+import { formatCount, formatTime } from '../../document/format.ts';
+import { personLink, workloadLink } from '../../document/links.ts';
+import { approvedText } from '../access-history/access-changes.ts';
+import { type UsedUpLimits, usedUpText } from '../used-up-limits.ts';
 import type { KeyChange, LastChange } from './key-last-change.ts';
-import { type UsedUpLimits, usedUpText } from './used-up-limits.ts';
 
 export interface ReviewedKey extends KeyAccess {
   /** Set for a review of a past time, which has neither of the following. */
