@@ -95,7 +95,7 @@ describe('uses without approval', () => {
     await use();
     const later = await report();
     expect(later.unapprovedUses).toEqual([]);
-    expect(later.screen).toMatch(/Without approval: none [A-Z]/);
+    expect(later.screen).toContain('Without approval: none where it was needed');
   });
 
   it('say which rule went around a wildcard quorum, on each member', async () => {
@@ -125,7 +125,7 @@ describe('uses without approval', () => {
     const found = await report();
     expect(rows(found)).toEqual([['other-operation', 1]]);
     expect(found.news).toEqual([]);
-    expect(found.screen).toContain('none, except what never needed it: encrypt with release/code');
+    expect(found.screen).toContain('none where it was needed; never needed for encrypt with release/code');
     for (const text of found.documents) expect(text).toMatch(/never needed approval.*encrypt/i);
   });
 

@@ -76,7 +76,7 @@ export function periodicDocument(
     Use: timeline ? [timeline] : [],
     'Busiest workloads': bars(report.workloads),
     'Busiest keys': bars(report.keys),
-    'Uses without approval': part.table(
+    'Uses without approval, of keys that needed it': part.table(
       report.unapprovedUses.filter(neededApproval).toReversed(),
       { ...UNAPPROVED_COLUMNS, Why: ({ cause }) => CAUSES[cause] },
       report.unreadPolicies.length > 0

@@ -112,12 +112,12 @@ function unapprovedTotal({ unapprovedUses, unreadPolicies, gaps, acceptedGaps }:
     )}`;
   }
   if (unreadPolicies.length > 0) return 'not known: a policy could not be read';
-  const none = isPartial ? 'none in the entries that were read' : 'none';
+  const none = `${isPartial ? 'none found' : 'none'} where it was needed`;
   const others = someOf(
     unapprovedUses.map(({ operation, key }) => `${operation} with ${key}`),
     2,
   );
-  return others === '' ? none : `${none}, except what never needed it: ${others}`;
+  return others === '' ? none : `${none}; never needed for ${others}`;
 }
 
 function destructionLine(one: Destruction): string {

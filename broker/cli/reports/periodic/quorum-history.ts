@@ -8,7 +8,7 @@ import type { ClosedPeriod } from '../../document/activity.ts';
 import { writtenPolicyOf } from '../access-history/past-policies.ts';
 import type { ReadPolicy } from '../stored-policy.ts';
 
-export interface QuorumRule {
+interface QuorumRule {
   readonly id: string;
   readonly keys: readonly Pattern[];
   readonly operations: readonly string[];

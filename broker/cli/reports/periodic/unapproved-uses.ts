@@ -36,7 +36,7 @@ export interface UnapprovedUse extends Citation {
   readonly lastAt: string;
 }
 
-export interface UnapprovedUses {
+interface UnapprovedUses {
   /** Oldest first. */
   readonly unapprovedUses: UnapprovedUse[];
   /** The hashes of the period's policies that could not be read. Their quorums may add further uses. */
