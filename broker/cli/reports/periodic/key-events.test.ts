@@ -1,5 +1,7 @@
 import { describe, expect, it } from 'vitest';
 import { stringify } from 'yaml';
+import { tenantSeparator } from '../../../../policy/tenants/parts.ts';
+import { ANNA, person } from '../../../../test/fakes/approvals/quorum-policy.ts';
 import { AccessLogs, id } from '../../../../test/fakes/audit/access-logs.ts';
 import { messagesOf } from '../../../audit/history/verdict.ts';
 import { renderHtml } from '../../document/html.ts';
@@ -91,11 +93,40 @@ describe('uses without approval', () => {
     await use();
     expect(rows(await report())).toEqual([['no-quorum', 1]]);
     startPeriod();
-    await activate(FREE, { ...GUARDED, id: 'expired', 'not-after': '2020-01-01T00:00:00Z' });
+    const planned = { ...GUARDED, id: 'planned', 'not-before': '2999-01-01T00:00:00Z' };
+    await activate(FREE, planned, { ...GUARDED, id: 'expired', 'not-after': '2020-01-01T00:00:00Z' });
     await use();
     const later = await report();
     expect(later.unapprovedUses).toEqual([]);
     expect(later.screen).toContain('Without approval: none where it was needed');
+  });
+
+  it('count a quorum that one member still enforced when the period began', async () => {
+    const { site, activate, use, report, startPeriod, logs } = await openSite('a', 'b');
+    await activate(GUARDED);
+    const policy = site.store(stringify({ version: 1, rules: [FREE] }));
+    await logs[0].activate(policy, { differences: ['changed'] });
+    startPeriod();
+    await use(APPROVED, logs[1]);
+    await use({ policy });
+    expect(rows(await report())).toEqual([['no-quorum', 1]]);
+  });
+
+  it("count a tenant's quorum", async () => {
+    const { site, use, report, logs } = await openSite('a');
+    const tenants = [{ id: 'release', owners: [id('olga')], workloads: [id('ci')] }];
+    const approvers = [person('release.anna', ANNA, { spiffeId: 'none' })];
+    const groups = { 'release.security': ['release.anna'] };
+    for (const rule of [FREE, { ...FREE, quorum: { ...QUORUM, of: 'release.security' } }]) {
+      const parts = [
+        { version: 1, tenants },
+        { version: 1, approvers, groups, rules: [{ ...rule, id: 'release.sign' }] },
+      ];
+      const policy = site.store(parts.map((part) => stringify(part)).join(`${tenantSeparator('release')}\n`));
+      await logs[0].activate(policy, { differences: ['changed'] });
+      await use(rule === FREE ? { policy } : { ...APPROVED, policy });
+    }
+    expect(rows(await report())).toEqual([['no-quorum', 1]]);
   });
 
   it('say which rule went around a wildcard quorum, on each member', async () => {
@@ -127,6 +158,13 @@ describe('uses without approval', () => {
     expect(found.news).toEqual([]);
     expect(found.screen).toContain('none where it was needed; never needed for encrypt with release/code');
     for (const text of found.documents) expect(text).toMatch(/never needed approval.*encrypt/i);
+  });
+
+  it('include a raw decryption beside a quorum on `decrypt`', async () => {
+    const { activate, use, report } = await openSite('a');
+    await activate({ ...GUARDED, operations: ['decrypt'] });
+    await use({ operation: 'decrypt-raw', rule: 'side' });
+    expect(rows(await report())).toEqual([['other-rule', 1]]);
   });
 
   it('are not known if a policy of the period cannot be read', async () => {

@@ -43,9 +43,10 @@ export class QuorumHistory {
     return this.#byHash.get(hash);
   }
 
-  /** The quorum rules of every policy that was asked for. */
+  /** The quorum rules of every policy that was asked for, each once. */
   get rules(): QuorumRule[] {
-    return [...this.#byText.values()].flatMap((policy) => policy?.quorums ?? []);
+    const all = [...this.#byText.values()].flatMap((policy) => policy?.quorums ?? []);
+    return [...new Map(all.map((rule) => [JSON.stringify(rule), rule])).values()];
   }
 
   /** The hashes that were asked for in vain. */

@@ -119,10 +119,8 @@ async function policiesIn(logs: Logs, period: ClosedPeriod): Promise<Set<string>
   const timeline = await AccessTimeline.read(logs);
   const spans = timeline.policiesIn(period);
   const replaced = timeline.stepsIn(period).map(({ before }) => before.policy ?? '');
-  // Before the first activation that was read, only the requests name their policy.
-  const until = spans.find(({ policy }) => policy !== '')?.since ?? period.until;
-  const early = { kind: 'key-use', since: period.since, until };
-  const cited = until > period.since ? await countsOf(logs, early, 'policy') : [];
+  // Only the requests name the policy of a member that lags behind, or from before the first activation that was read.
+  const cited = await countsOf(logs, { kind: 'key-use', ...period }, 'policy');
   return new Set([...[...spans, ...cited].map(({ policy }) => policy), ...replaced].filter(Boolean));
 }
 
