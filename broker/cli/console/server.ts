@@ -27,6 +27,8 @@ const HEADERS = {
 const NEW_ADDRESS = `stop the console and run ${lastmile`console`} again to get a new address`;
 /** The console keeps the digests of this many files, for Back and reload. */
 const KEPT_UPLOADS = 20;
+/** An export has digests for each of its rows. The latest file is kept whatever its size. */
+export const KEPT_ROWS = 20_000;
 
 interface Reply extends Page {
   readonly headers?: Readonly<Record<string, string>>;
@@ -44,7 +46,11 @@ export async function serveConsole(
 ): Promise<ConsoleServer> {
   const [secret, base, cookie] = [randomToken(), `/${randomToken()}`, `lastmile-console=${randomToken()}`];
   let isExchanged = false;
-  const uploads = new LRUCache<string, Upload>({ max: KEPT_UPLOADS });
+  const uploads = new LRUCache<string, Upload>({
+    max: KEPT_UPLOADS,
+    maxSize: KEPT_ROWS,
+    sizeCalculation: keptSize,
+  });
 
   async function answer(request: IncomingMessage): Promise<Reply> {
     const { method, headers, url = '' } = request;
@@ -136,6 +142,11 @@ export async function serveConsole(
       await once(server, 'close');
     },
   };
+}
+
+function keptSize(upload: Upload): number {
+  const rows = 'item' in upload ? upload.item.rows : undefined;
+  return Math.min(1 + (rows?.length ?? 0), KEPT_ROWS);
 }
 
 function randomToken(): string {

@@ -23,10 +23,11 @@ import { MAX_ROWS } from './parts.ts';
 
 type Columns<Row> = Readonly<Record<string, (row: Row) => Inline>>;
 
-const TONES: Readonly<Record<Reads['verdict'], Tone>> = {
+/** Green means that the broker made the file. Anyone can start a file with an unopened ciphertext. */
+const TONES: Readonly<Record<Reads['verdict'], Tone | undefined>> = {
   opened: 'bad',
   inconclusive: 'warning',
-  'not-opened': 'good',
+  'not-opened': undefined,
 };
 const CREDENTIAL_DIGITS = 12;
 
@@ -41,10 +42,11 @@ const WHO: Columns<Requester> = {
 
 const VALUES: Columns<ValueFinding> = {
   Value: ({ name }) => name,
-  Verdict: ({ reads: { verdict } }) => ({
-    text: VERDICT_LABELS[verdict].toLowerCase(),
-    tone: TONES[verdict],
-  }),
+  Verdict: ({ reads: { verdict } }) => {
+    const text = VERDICT_LABELS[verdict].toLowerCase();
+    const tone = TONES[verdict];
+    return tone === undefined ? text : { text, tone };
+  },
   'Opened by': ({ reads }) => joined(readerNames(reads).map(workloadLink)),
   Limits: ({ reads }) => codesOf(reads).join(', '),
 };
@@ -60,12 +62,13 @@ export function readSections(findings: readonly ValueFinding[], search: ReadSear
     Values: ({ values }) => (only ? '' : formatCount(values)),
   };
   const tone = TONES[sorted[0]?.reads.verdict ?? 'inconclusive'];
+  const conclusion = sentenceCase(conclusionOf(findings, search));
   const skipped =
     nulls === 0 ? [] : [`Not included: ${formatCount(nulls)} records whose ciphertext is NULL.`];
   const notes = [...notesOf(findings), ...skipped];
   const denied = table(search.denied, WHO);
   const sections: Section[] = [
-    { blocks: [notice(tone, sentenceCase(conclusionOf(findings, search)))] },
+    { blocks: [tone === undefined ? paragraph(conclusion) : notice(tone, conclusion)] },
     { title: 'Opened by', blocks: table(callersOf(findings, 'readers'), callers) },
     { title: 'Refused, with no plaintext', blocks: table(callersOf(findings, 'refused'), callers) },
     { title: 'Denied', blocks: denied.length === 0 ? [] : [paragraph(DENIED_TEXT), ...denied] },

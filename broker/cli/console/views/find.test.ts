@@ -18,7 +18,7 @@ import { CommandLine } from '../../../../test/fakes/commands/command-line.ts';
 import { exe, rpm, signedData, signerInfo, zip } from '../../../../test/fakes/releases/signed-files.ts';
 import { History } from '../../../audit/history/history.ts';
 import { FileStorage } from '../../../audit/write/file-storage.ts';
-import { serveConsole } from '../server.ts';
+import { KEPT_ROWS, serveConsole } from '../server.ts';
 
 const [OURS, FOREIGN] = [1, 2].map((fill) => Buffer.alloc(256, fill));
 const LARGE = Buffer.alloc(5 << 20, 7);
@@ -123,6 +123,25 @@ it.each([
   expect(page).toContain(verdict);
   expect(page).toMatch(details);
   expect(page.includes('This answer is incomplete')).toBe(verdict === 'Inconclusive');
+});
+
+it.each([
+  ['a signed file', () => SIGNED, true],
+  ['a signature', () => OURS, true],
+  ['a script that quotes a signature', () => `sh ./evil\n${OURS.toBase64()}\n`, false],
+  ['a file that starts like an unopened row', () => Buffer.concat([row('unread'), LARGE]), false],
+  ['unopened records', () => recordsOf(row('unread')), false],
+])('is green only if the broker made or signed the whole file: %s', async (_, content, isGreen) => {
+  const location = (await post(content())).headers.get('location');
+  const page = await (await fetch(new URL(location, base), { headers: { cookie } })).text();
+  expect(page.includes('class="notice good"')).toBe(isGreen);
+});
+
+it('forgets an earlier upload instead of keeping many large ones', async () => {
+  const records = '{"id":1,"ciphertext":"00"}\n'.repeat(KEPT_ROWS / 2);
+  const location = (await post(records)).headers.get('location');
+  await post(records);
+  expect(await pageAt(location)).toContain('no longer has that file');
 });
 
 it('answers an upload with a redirect to a page that can be loaded again', async () => {

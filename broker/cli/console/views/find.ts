@@ -22,6 +22,8 @@ const LABEL =
   'Drop or choose a signed file, signature, JWT or certificate. For a ciphertext or exported rows, the answer is who opened them. Only digests leave this machine.';
 const FILE = { name: 'file', label: LABEL, input: 'file' } as const;
 const NO_APPROVAL = 'nobody: this use cites no approval';
+const ONLY_THE_SIGNATURE =
+  'Made here: this broker produced the signature. Anything in the file that it does not cover was not checked';
 
 export const UPLOAD_FORM: Section = {
   title: 'Who signed this?',
@@ -36,7 +38,7 @@ export async function find({ client, log, upload, params }: ViewRequest): Promis
   }
   if ('problem' in upload) return formPage('The file was not searched for', upload.problem);
   const { item } = upload;
-  const { findings, gaps, readSearch } = await findFile(log, item);
+  const { findings, gaps, readSearch, isExtracted } = await findFile(log, item);
   const tokens = await TokenNames.read({ log, client });
   const allGaps = [...gaps, ...(readSearch?.gaps ?? [])];
   const isAbsent = findings.some(
@@ -50,7 +52,9 @@ export async function find({ client, log, upload, params }: ViewRequest): Promis
     gaps: textsOf(blocking),
     sections: [
       ...(readSearch === undefined ? [] : readSections(findings.filter(hasReads), readSearch, item.nulls)),
-      ...findings.filter(isOriginShown).map((one) => ({ title: one.name, blocks: resultOf(one, tokens) })),
+      ...findings
+        .filter(isOriginShown)
+        .map((one) => ({ title: one.name, blocks: resultOf(one, tokens, isExtracted) })),
       ...(notes.length === 0 ? [] : [{ blocks: notes }]),
       UPLOAD_FORM,
     ],
@@ -63,15 +67,21 @@ function formPage(subtitle: string, problem?: string): Document {
 }
 
 /** Where `audit find --file` advises `--signature`, the console takes that step itself. */
-async function findFile(log: LogQueries, item: SearchItem): Promise<Found> {
+async function findFile(
+  log: LogQueries,
+  item: SearchItem,
+): Promise<Found & { readonly isExtracted: boolean }> {
   const history = new History(logsOf(log));
   const search = { within: {}, hasBrokers: true, include: 'query it with --directory DIR' };
   const found = await findItems(history, { ...search, sought: [item] });
-  if (item.signatures === undefined || found.findings[0]?.verdict !== 'signature-only') return found;
-  return await findItems(history, { ...search, sought: item.signatures });
+  if (item.signatures === undefined || found.findings[0]?.verdict !== 'signature-only') {
+    return { ...found, isExtracted: false };
+  }
+  return { ...(await findItems(history, { ...search, sought: item.signatures })), isExtracted: true };
 }
 
-function resultOf(finding: JudgedFinding, tokens: TokenNames): Block[] {
+/** @param isExtracted the finding is about a signature that anyone could have copied into the file */
+function resultOf(finding: JudgedFinding, tokens: TokenNames, isExtracted: boolean): Block[] {
   const { verdict, isConclusive, count, entries, attributions, uncheckedContent } = finding;
   if (verdict === 'not-found') {
     const text = isConclusive
@@ -79,6 +89,8 @@ function resultOf(finding: JudgedFinding, tokens: TokenNames): Block[] {
       : 'Inconclusive: no entry matches, but the search was incomplete, so a broker may still have produced or signed it.';
     return [notice(toneOf(finding), text)];
   }
+  const isPart = isExtracted && verdict === 'made';
+  const heading = isPart ? ONLY_THE_SIGNATURE : sentenceCase(verdictText(finding));
   const repeats = count > entries.length ? ' The first entry of each workload, key and outcome follows.' : '';
   const check = uncheckedContent ? [' To check the content: ', code(uncheckedContent.verifyWith)] : '';
   const approvers = new Map(entries.map((entry, i) => [entry, approversText(attributions[i])]));
@@ -86,7 +98,7 @@ function resultOf(finding: JudgedFinding, tokens: TokenNames): Block[] {
     entries.length > 1
       ? entryTable(entries, '', { 'Approved by': (entry) => approvers.get(entry) || 'nobody' })
       : entries.map((entry) => entryFields(entry, tokens, attributionFields(attributions[0])));
-  return [notice(toneOf(finding), [`${sentenceCase(verdictText(finding))}.${repeats}`, check]), ...details];
+  return [notice(isPart ? 'warning' : toneOf(finding), [`${heading}.${repeats}`, check]), ...details];
 }
 
 function toneOf({ verdict, isConclusive }: JudgedFinding): Tone {
