@@ -69,6 +69,15 @@ beforeAll(async () => {
   await step(sealing('shop', rsa('block'), ofRsa), sealing('shop', rsa('moved'), ofRsa));
   await step(rewrap('job', rsa('moved'), rsa('moved 2'), ofRsa));
   await step(decryption('thief', blockOf(rsa('block')), { ...ofRsa, operation: 'decrypt-raw' }));
+  // The thief migrates the block of an earlier copy as if it were raw, and opens the result.
+  const ofOtherKey = { ...ofRsa, key: 'shop/other' };
+  await step(sealing('shop', rsa('taken'), ofOtherKey));
+  await step(rewrap('job', rsa('taken'), rsa('taken 2'), ofOtherKey));
+  const migration = { ...ofOtherKey, inputs: { rawCiphertext: true } };
+  await step(rewrap('thief', blockOf(rsa('taken')), rsa('loot'), migration));
+  await step(decryption('thief', rsa('loot'), ofOtherKey));
+  await step(sealing('shop', rsa('later'), ofRsa));
+  await step(rewrap('job', rsa('later'), rsa('later 2'), ofRsa));
 
   await step(...bulk.map((i) => sealing('shop', c(`bulk ${i}`))));
   await step(...bulk.filter((i) => i % 100 === 99).map((i) => decryption('thief', c(`bulk ${i}`))));
@@ -134,6 +143,11 @@ describe('the forms of a stored value', () => {
     const values = ['unread', 'read', 'after'].map((name) => row(name).toBase64());
     for (const list of [values, values.map((text) => text.replace(/.{64}/g, '$&\n'))])
       expect(await verdictsOf(list.join('\n'))).toEqual(['not-opened', 'opened', 'not-opened']);
+  });
+
+  it('takes no value without a leading header for the rest of a wrapped one', async () => {
+    const wrapped = row('unread').toHex().replace(/.{64}/g, '$&\n');
+    expect(await verdictsOf(`${wrapped}\n${RAW.toHex()}`)).toEqual(['not-opened', 'inconclusive']);
   });
 
   it('reads records from standard input, and keeps large ids exact', async () => {
@@ -247,6 +261,33 @@ it('finds a raw decryption of an RSA block, and doubts a copy whose block it can
   ]);
 });
 
+it('doubts an RSA ciphertext of which it has only the digest', async () => {
+  const digest = hash('sha256', rsa('block'));
+  expect(await readsOf(row('unread'), '--digest', digest, '--operation', 'decrypt')).toMatchObject([
+    { verdict: 'inconclusive', doubts: ['raw-rsa'] },
+    { verdict: 'not-opened' },
+  ]);
+});
+
+it('doubts an RSA value after a raw migration with its key, but not after an earlier raw read', async () => {
+  const { verdict, doubts } = (await readsOf(envelopeOf(rsa('taken 2'), 3)))[0];
+  expect([verdict, doubts]).toEqual(['inconclusive', ['raw-rsa']]);
+  expect(await verdictsOf(envelopeOf(rsa('later 2'), 3))).toEqual(['not-opened']);
+});
+
+it.each([
+  ['records', recordsOf(row('read'))],
+  ['base64', row('read').toBase64()],
+  ['base64 with other content', Buffer.concat([row('read'), Buffer.from('evil')]).toBase64()],
+  ['an envelope with other content', Buffer.concat([row('read'), Buffer.from('evil')])],
+])('passes no release check for an opened value in %s', async (_, content) => {
+  for (const more of [[], ['--key', 'shop/cards'], ['--json']]) {
+    const { code, err } = await find(content, ...more);
+    expect([code, err.replaceAll(/\s+/g, ' ')]).toEqual([5, expect.stringContaining('--operation decrypt')]);
+  }
+  expect((await find(content, '--operation', 'sign')).code).not.toBe(0);
+});
+
 it('keeps the verdict and exit code that say who produced a binary ciphertext', async () => {
   const answer = async (...args) => {
     const { code, out } = await find(...args, '--json');
@@ -271,6 +312,25 @@ it.each([
     {},
     4,
   ],
+  [
+    'an accepted gap',
+    {
+      losses: [{ leaf: 1, since: '', until: '2999-01-01T00:00:00.000Z' }],
+      acceptedGaps: [
+        {
+          origin: 'a',
+          since: '',
+          until: '2999-01-01T00:00:00.000Z',
+          by: 'olga',
+          at: '2026-01-01T00:00:00.000Z',
+          leaf: 2,
+          reason: 'lost',
+        },
+      ],
+    },
+    {},
+    5,
+  ],
   ['a scoped role', {}, { scoped: true }, 5],
   ['an unread broker', {}, { otherOrigins: ['example.org/b'] }, 5],
 ])('says "not opened" only from a complete search: %s', async (_, start, coverage, code) => {
@@ -287,7 +347,8 @@ it.each([
 });
 
 it('gives a CSV row for each of more values than one query takes', async () => {
-  const { code, out } = await find(recordsOf(...bulk.map((i) => row(`bulk ${i} 2`))), '--format', 'csv');
+  const records = recordsOf(...bulk.map((i) => row(`bulk ${i} 2`)));
+  const { code, out } = await find(records, '--operation', 'decrypt', '--format', 'csv');
   const [head, ...lines] = out.trimEnd().split('\r\n');
   expect([code, head]).toEqual([0, expect.stringMatching(/^verdict,name,id,request,workload,/)]);
   expect(lines.map((line) => line.split(',')[0])).toEqual(

@@ -7,7 +7,7 @@ import { lastmile } from '../../../common/command-hint.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import { LIST_OPTIONS } from '../../input/list.ts';
 import { timeOrAgo } from '../../input/time.ts';
-import { findItems, isAboutReads, type Search } from '../../investigation/find/find-items.ts';
+import { asksForReads, findItems, isAboutReads, type Search } from '../../investigation/find/find-items.ts';
 import { findingSummary, findingsSummary } from '../../investigation/find/findings-summary.ts';
 import {
   findingRows,
@@ -50,7 +50,7 @@ export function addAuditFind(audit: Command, context: CliContext): void {
   commandsOf(audit, context)('find', {
     summary: 'show who signed a file, or who opened a ciphertext',
     description:
-      'Check whether this broker produced a signature or signed a file, and show the workload, time, rule, approvers, commit, evidence and software involved. The content of a JAR, APK, Authenticode, CMS or rpm file is not checked. Filters restrict the entries that can match. Exit code 4 if an item did not come from this broker, 5 if the log is inconclusive, as when a broker of the cluster was not read, or if --file finds only a signature or a wrapped data key inside the file. For ciphertexts, it also shows who opened them, before or after a rewrap. With --operation decrypt, and for ciphertexts as text or records, the exit code is 0 if any was opened, 4 if none was, and 5 if a read may be missing.',
+      'Check whether this broker produced a signature or signed a file, and show the workload, time, rule, approvers, commit, evidence and software involved. The content of a JAR, APK, Authenticode, CMS or rpm file is not checked. Filters restrict the entries that can match. Exit code 4 if an item did not come from this broker, 5 if the log is inconclusive, as when a broker of the cluster was not read, or if --file finds only a signature or a wrapped data key inside the file. For ciphertexts, it also shows who opened them, before or after a rewrap. With --operation decrypt, the exit code is 0 if any was opened, 4 if none was, and 5 if a read may be missing.',
     examples: [
       'lastmile audit find --signature README.sig',
       'lastmile audit find --signature app.jar',
@@ -107,10 +107,17 @@ export function addAuditFind(audit: Command, context: CliContext): void {
       return unchecked + summaryText(findings, coverage) + names;
     },
     json: ({ producerGaps: _producerGaps, ...result }) => result,
-    verdict({ findings, producerGaps, readSearch }, { flags }) {
+    verdict({ findings, producerGaps, readSearch }, { flags, prepared }) {
       const produced = withoutReads(findings);
       if (produced.length > 0) requireAllFound(context, produced, producerGaps, flags.since);
-      if (readSearch !== undefined) requireOpened(context, findings.filter(isAboutReads), readSearch);
+      const values = findings.filter(isAboutReads);
+      if (readSearch === undefined || values.length === 0) return;
+      requireOpened(context, values, readSearch);
+      if (asksForReads(prepared.within)) return;
+      // A release check relies on exit code 0, and anyone can copy an opened ciphertext into a file.
+      throw new CliError(EXIT.incomplete, 'the file has ciphertexts, but its content was not checked', {
+        advice: ONLY_READS,
+      });
     },
   });
 }
@@ -204,7 +211,6 @@ function requireOpened(
   { gaps, isFiltered }: ReadSearch,
 ): void {
   const all = findings.flatMap(({ reads }) => reads ?? []);
-  if (all.length === 0) return;
   // A later `--since` closes no gap, because a rewrap in the gap can lead to a later read.
   const advise = (): string[] => [];
   if (all.some(({ verdict, doubts }) => verdict !== 'opened' && doubts.includes('gap'))) {

@@ -48,12 +48,15 @@ export function isAboutReads({ verdict, reads }: JudgedFinding): boolean {
   return verdict === reads?.verdict;
 }
 
+export function asksForReads({ operation = [] }: Filter): boolean {
+  return [operation].flat().some((name) => DECRYPTIONS.includes(String(name)));
+}
+
 export async function findItems(history: Logs, search: Search): Promise<Found> {
   const { within, include } = search;
   const options = include === undefined ? {} : { include };
   const { judged, gaps, ...coverage } = await findProducers(history, search, options);
-  const asksForReads = [within.operation ?? []].flat().some((name) => DECRYPTIONS.includes(String(name)));
-  const questions = judged.map(({ item, finding }) => questionFor(item, finding, asksForReads));
+  const questions = judged.map(({ item, finding }) => questionFor(item, finding, asksForReads(within)));
   const rows = questions.flatMap((question) => question.rows);
   if (rows.length === 0) return { ...coverage, findings: judged.map(({ finding }) => finding), gaps };
 
@@ -66,14 +69,14 @@ export async function findItems(history: Logs, search: Search): Promise<Found> {
   return { ...coverage, findings, gaps: findings.every(isAboutReads) ? [] : gaps, readSearch };
 }
 
-function questionFor(item: SearchItem, produced: JudgedFinding, asksForReads: boolean): Question {
+function questionFor(item: SearchItem, produced: JudgedFinding, onlyReads: boolean): Question {
   const { name, rows, stored, doubt } = item;
   // An export that was signed as a whole is a signed file, like any other.
-  if (rows !== undefined && (asksForReads || produced.count === 0)) return { produced: undefined, rows };
+  if (rows !== undefined && (onlyReads || produced.count === 0)) return { produced: undefined, rows };
   if (stored !== undefined) {
-    return { produced: asksForReads ? undefined : produced, rows: [{ name, stored }] };
+    return { produced: onlyReads ? undefined : produced, rows: [{ name, stored }] };
   }
-  if (!asksForReads || item.isSignature) return { produced, rows: [] };
+  if (!onlyReads || item.isSignature) return { produced, rows: [] };
   // Any other file or digest may be that of a raw ciphertext.
   const digests = doubt === undefined ? item.input.slice(0, 1) : [];
   return { produced: undefined, rows: [{ name, stored: { digests }, problem: doubt }] };

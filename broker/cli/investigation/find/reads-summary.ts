@@ -23,7 +23,8 @@ const DOUBTS: Readonly<Record<Doubt, string>> = {
   imported: 'It was encrypted outside Lastmile, and reads from before its migration may have no entry.',
   'new-data-key': `It may come from ${NEW_DATA_KEY}, which no entry links to the earlier value. Search a backup from before that too.`,
   replaced: `${NEW_DATA_KEY} replaced it or a value with its data key, and no entry links to the result. Search the current value too.`,
-  'raw-rsa': 'Its RSA key has served raw decryptions, which cannot be matched with its other copies.',
+  'raw-rsa':
+    'Its RSA key has served raw ciphertexts, which cannot be matched with a digest or with another copy.',
   'opened-earlier':
     'It was opened before the period, and a data key cache can open it again without an entry.',
   gap: 'Entries that may concern it were not searched.',

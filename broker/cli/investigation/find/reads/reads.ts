@@ -4,10 +4,10 @@ import type { Entry } from '../../../../audit/entry/entry-format.ts';
 import type { History } from '../../../../audit/history/history.ts';
 import type { Gap } from '../../../../audit/history/verdict.ts';
 import { conditionsOf, type Filter } from '../../../../audit/query/filter.ts';
-import { firstEntries, type LogQueries } from '../../../../audit/query/queries.ts';
+import type { LogQueries } from '../../../../audit/query/queries.ts';
 import type { Approvers } from '../../query/approvers.ts';
 import { type Attribution, attributor } from '../../query/attribution.ts';
-import { SUCCEEDED } from './key-uses.ts';
+import { keyUses, SUCCEEDED } from './key-uses.ts';
 import { type Lineage, lineagesOf } from './lineage.ts';
 import { possibleReplacements } from './replacements.ts';
 import { denialsOf, type Requester, requesterOf, requestsFor } from './requests.ts';
@@ -97,7 +97,7 @@ async function gather(log: LogQueries, rows: readonly StoredRow[], within: Filte
   const origins = all.flatMap(({ origin }) => origin ?? []);
   const requests = await requestsFor(log, lineages, within);
   const replacements = await possibleReplacements(log, origins);
-  const rawKeys = await rsaKeysReadRaw(log, all);
+  const rawKeys = await keysReadRaw(log, all.flatMap(withUnknownBlocks));
   const firstReads = [...requests.values()].flatMap(({ reads }) => reads.list().map(({ first }) => first));
   const attribute = await attributor(log, firstReads);
 
@@ -140,28 +140,41 @@ function entriesOf({ origin, rewraps }: Lineage): Entry[] {
   return origin === undefined ? rewraps : [origin, ...rewraps];
 }
 
-/** A raw decryption names only the RSA block, which is unknown for a copy that the user did not give. */
-async function rsaKeysReadRaw(log: LogQueries, lineages: readonly Lineage[]): Promise<Set<string>> {
-  const rewrapped = lineages.filter(({ rewraps }) => rewraps.length > 0).flatMap(entriesOf);
-  const keys = new Set(rewrapped.flatMap(({ algorithm, key }) => (algorithm === RSA && key) || []));
-  for (const key of keys) {
-    const filter = { kind: 'key-use', operation: 'decrypt-raw', key, algorithm: RSA, ...SUCCEEDED };
-    const { entries } = await firstEntries(log, filter, { limit: 1 });
-    if (entries.length === 0) keys.delete(key);
+/** A raw request names only the RSA block, which is unknown for a copy that the user did not give, and for a digest. */
+function withUnknownBlocks(lineage: Lineage): Entry[] {
+  const isKnown = lineage.rewraps.length === 0 && lineage.digests.length > 1;
+  return isKnown ? [] : entriesOf(lineage).filter(({ algorithm }) => algorithm === RSA);
+}
+
+/** Returns the keys that served a raw decryption or migration since the first of their `entries`. */
+async function keysReadRaw(log: LogQueries, entries: readonly Entry[]): Promise<Set<string>> {
+  const keys = new Set<string>();
+  for (const [key, own] of Map.groupBy(entries, ({ key = '' }) => key)) {
+    const [since] = own.map(({ time }) => time).sort();
+    const filter = { ...SUCCEEDED, operation: ['decrypt-raw', 're-encrypt'], key, since };
+    for await (const entry of keyUses(log, filter)) {
+      if (entry.operation === 're-encrypt' && !isRawMigration(entry)) continue;
+      keys.add(key);
+      break;
+    }
   }
   return keys;
+}
+
+function isRawMigration({ inputs }: Entry): boolean {
+  return inputs?.['rawCiphertext'] === true;
 }
 
 function doubtsOf(lineage: Lineage, replacements: ReadonlySet<Entry>, rawKeys: ReadonlySet<string>): Doubt[] {
   const { origin, rewraps } = lineage;
   const doubts: Doubt[] = [];
   if (origin === undefined) {
-    doubts.push(rewraps.some(({ inputs }) => inputs?.['rawCiphertext'] === true) ? 'imported' : 'no-origin');
+    doubts.push(rewraps.some(isRawMigration) ? 'imported' : 'no-origin');
   } else if (replacements.has(origin)) {
     doubts.push('new-data-key');
   }
   if (rewraps.some(({ detail }) => detail?.['discarded'] === true)) doubts.push('replaced');
-  if (rewraps.some(({ key = '' }) => rawKeys.has(key))) doubts.push('raw-rsa');
+  if (withUnknownBlocks(lineage).some(({ key = '' }) => rawKeys.has(key))) doubts.push('raw-rsa');
   return doubts;
 }
 

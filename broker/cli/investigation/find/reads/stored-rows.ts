@@ -162,7 +162,7 @@ interface TextValue {
   text: string;
 }
 
-/** Joins the lines of a wrapped value. A line with a header starts the next value, so no value hides behind another. */
+/** Joins the lines of a wrapped value. A long line or a header starts the next value, so no value hides behind another. */
 async function* joinedValues(lines: AsyncIterable<string>): AsyncGenerator<TextValue> {
   let value: TextValue | undefined;
   let line = 0;
@@ -170,12 +170,13 @@ async function* joinedValues(lines: AsyncIterable<string>): AsyncGenerator<TextV
     line++;
     const text = whole.trim();
     if (text === '') continue;
-    if (value?.isWrapped && !HAS_VALUE.test(text)) {
+    const isShort = text.length <= MAX_WRAPPED_LENGTH;
+    if (value?.isWrapped && isShort && !HAS_VALUE.test(text)) {
       if (value.text.length < KEPT_LENGTH) value.text += text;
       continue;
     }
     if (value !== undefined) yield value;
-    value = { line, text, isWrapped: text.length <= MAX_WRAPPED_LENGTH };
+    value = { line, text, isWrapped: isShort };
   }
   if (value !== undefined) yield value;
 }
