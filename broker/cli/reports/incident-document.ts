@@ -8,7 +8,13 @@ import type { Block, Document, Inline, Stat } from '../document/document.ts';
 import { formatCount, formatTime } from '../document/format.ts';
 import { harmOf } from '../investigation/impact/conclusion.ts';
 import { mustBeRotated } from '../investigation/impact/next-steps.ts';
-import { otherUseTables, pairText, recordTables, type Table } from '../investigation/impact/tables.ts';
+import {
+  lastingTables,
+  otherUseTables,
+  pairText,
+  recordTables,
+  type Table,
+} from '../investigation/impact/tables.ts';
 import type { Compromise } from '../investigation/impact/theft.ts';
 import { apartSentences, leadingPart, OTHER_USE, scopedVerdict } from '../investigation/impact/theft-text.ts';
 import * as part from './blocks.ts';
@@ -216,7 +222,8 @@ function verdicts({ keys, encryptionContexts, records, search }: Assessment): Bl
 function otherUseBlocks(merged: Compromise): Block[] {
   const [uses, keys] = otherUseTables(merged, Number.POSITIVE_INFINITY);
   if (uses === undefined || keys === undefined) return [];
-  return [...tableBlocks(uses), ...recordBlocks(keys)];
+  const further = [keys, ...lastingTables(merged, Number.POSITIVE_INFINITY)];
+  return [...tableBlocks(uses), ...further.flatMap(recordBlocks)];
 }
 
 function tableBlocks({ shared, head, rows }: Table): Block[] {

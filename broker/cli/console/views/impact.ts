@@ -17,11 +17,11 @@ import { conclusionOf } from '../../investigation/impact/conclusion.ts';
 import { containmentOf } from '../../investigation/impact/containment.ts';
 import { suspectNamed } from '../../investigation/impact/selectors.ts';
 import {
+  lastingTables,
   otherUseTables,
   recordTables,
   type Table,
   tablesOf,
-  widerTables,
 } from '../../investigation/impact/tables.ts';
 import { affectedIn, assessCompromise, type Compromise } from '../../investigation/impact/theft.ts';
 import { leadingPart, OTHER_STEPS, stepsApart } from '../../investigation/impact/theft-text.ts';
@@ -89,7 +89,7 @@ export async function impact(request: ViewRequest): Promise<Document> {
     callersOf(leading, within),
     ...otherUseTables(windowed(merged, window), LIMIT).map((one) => sectionOf(one, origin)),
     { title: OTHER_STEPS, blocks: other.map((step, i) => stepBlock(step, first.length + i)) },
-    ...widerReach(merged, origin),
+    ...lastingTables(merged, LIMIT).map((one) => sectionOf(one, origin)),
     { title: 'Notes', blocks: merged.notes.map((note) => paragraph(messageText(note))) },
     chooser,
   ];
@@ -125,13 +125,6 @@ function otherStats({ theft }: Compromise, window: Filter): Stat[] {
   return [
     { label: 'Other use', value: uses, note: 'of the workload', href: searchLink({ ...filter, ...window }) },
   ];
-}
-
-/** Shows what may still work because of the other use. */
-function widerReach(merged: Compromise, origin: string): Section[] {
-  const tables = widerTables(merged, LIMIT);
-  const lasting = ['logins', 'certificates', 'sshCertificates', 'jwts'].flatMap((name) => tables[name] ?? []);
-  return lasting.map((one) => sectionOf(one, origin));
 }
 
 function toneOf(assessment: Assessment, steps: readonly Text[]): 'bad' | 'warning' | 'good' {

@@ -11,7 +11,7 @@ import { countAll, firstEntries, type LogQueries } from '../../../audit/query/qu
 import { HOUR_MS } from '../../../incident/anomaly/baseline.ts';
 import { networkOf } from '../../../incident/anomaly/network.ts';
 import { isVolume } from '../../../incident/anomaly/severity.ts';
-import { COPIED_CREDENTIAL } from '../../../incident/anomaly/signals.ts';
+import { COPIED_CREDENTIAL, WRONG_NETWORK } from '../../../incident/anomaly/signals.ts';
 import { DECRYPTING } from '../../../incident/impact/log-snapshot.ts';
 import type { LoggedFinding } from './logged-findings.ts';
 import { shifted } from './theft-window.ts';
@@ -71,6 +71,8 @@ async function citedCallers(
     ...cited,
     ...(await callersIn(log, { workload, kind: 'key-use', since: firstAt, until, ...filter })),
   ];
+  const networks = cited.map(({ address }) => networkOf(address));
+  const isInNetwork = ({ address }: Caller): boolean => networks.includes(networkOf(address));
   switch (signal) {
     case 'canary':
       return await like({ key: key || [] });
@@ -80,11 +82,13 @@ async function citedCallers(
     case 'new-issuer':
     case 'new-measurement':
       return await like({ issuer: entries.flatMap((entry) => valuesOf(entry, 'issuer')) });
-    case 'new-network': {
-      const networks = cited.map(({ address }) => networkOf(address));
-      const inNetwork = seen.filter(({ address }) => networks.includes(networkOf(address)));
-      return [...cited, ...inNetwork.filter((one) => until === undefined || one.firstAt < until)];
-    }
+    case 'new-network':
+      return [
+        ...cited,
+        ...seen.filter(isInNetwork).filter((one) => until === undefined || one.firstAt < until),
+      ];
+    case WRONG_NETWORK:
+      return (await like({ decision: 'deny' })).filter(isInNetwork);
     default:
       return cited;
   }

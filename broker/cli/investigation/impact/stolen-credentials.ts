@@ -19,6 +19,8 @@ export const MAX_STOLEN = 20;
 const MAX_SIGNS = 50;
 /** How long `unfreeze --new-credentials` takes from its freezes of the old keys to its cut-off. */
 const RECOVERY_MS = 60_000;
+/** A freeze within this time of another sign belongs to the same incident. */
+const SAME_INCIDENT_MS = 86_400_000;
 /** The reason that `ca issue` suggests for the freeze of a key that it has replaced. */
 const ROUTINE_REASON = 'replaced';
 
@@ -47,7 +49,7 @@ export async function attributionOf(
   const signs = signsAmong(findings, window);
   const [firstSign] = signs.map(({ firstAt }) => firstAt).sort();
   const freezes = await freezesSince(log, window.since);
-  const frozen = frozenCredentials(freezes, workload, firstSign);
+  const frozen = frozenCredentials(freezes, workload, firstSign && shifted(firstSign, -SAME_INCIDENT_MS));
   const none = { signs, stolen: [], cited: [], seen: [], isLimitedToCredentials: false };
   if (signs.length + frozen.length === 0) return { ...none, doubt: undefined };
   if (signs.length > MAX_SIGNS) return { ...none, doubt: `it has more than ${MAX_SIGNS} findings` };
@@ -64,10 +66,13 @@ export async function attributionOf(
   }
   const origins = await Promise.all(suspected.map((one) => originsOf(log, workload, one)));
   const unexplained = signs.find((_, i) => behind[i]?.length === 0);
-  const doubt = unexplained && `finding ${unexplained.id} does not single out a credential`;
+  const ofWorkload = operatorFreezes(freezes, workload);
+  const doubt = unexplained
+    ? `finding ${unexplained.id} does not single out a credential`
+    : laterIncident(ofWorkload, signs, freezesOf(byHand, freezes), window);
   const stolen = distinct([...byHand, ...origins.flat()]);
   const isLimitedToCredentials =
-    doubt === undefined && byHand.length > 0 && isClosed(signs) && !wasFrozen(freezes, workload);
+    doubt === undefined && byHand.length > 0 && isClosed(signs) && ofWorkload.length === 0;
   return { signs, stolen, doubt, cited, seen, isLimitedToCredentials };
 }
 
@@ -91,10 +96,30 @@ async function freezesSince(log: LogQueries, since: string | undefined): Promise
   return await Array.fromAsync(allEntries(log, filter, { oldestFirst: true }), ({ entry }) => entry);
 }
 
-function wasFrozen(freezes: readonly Entry[], workload: string): boolean {
+function operatorFreezes(freezes: readonly Entry[], workload: string): Entry[] {
   return freezes
     .filter(({ kind, operation }) => kind === 'freeze' && operation !== FREEZE.operation)
-    .some((entry) => frozenNameIn(entry) === `workload ${workload}`);
+    .filter((entry) => frozenNameIn(entry) === `workload ${workload}`);
+}
+
+function freezesOf(credentials: readonly Credential[], freezes: readonly Entry[]): Entry[] {
+  const digests = new Set(credentials.flatMap(({ credential, key }) => [credential, key]));
+  return freezes.filter(({ kind, detail }) => kind === 'freeze' && digests.has(String(detail?.['whom'])));
+}
+
+/** Returns a doubt if the workload was frozen long after every sign, because that theft may have other credentials. */
+function laterIncident(
+  ofWorkload: readonly Entry[],
+  signs: readonly LoggedFinding[],
+  ofCredentials: readonly Entry[],
+  { until }: Window,
+): string | undefined {
+  const last = ofWorkload.findLast(({ time }) => until === undefined || time < until);
+  if (last === undefined) return undefined;
+  const start = shifted(last.time, -SAME_INCIDENT_MS);
+  if (signs.some(({ acknowledgedAt = last.time }) => acknowledgedAt > start)) return undefined;
+  if (ofCredentials.some(({ time }) => time > start)) return undefined;
+  return 'the workload was frozen more than a day after the last sign of a stolen credential';
 }
 
 /** Returns the digests that are frozen for suspicion. A recovery freezes every old key, whoever used it. */
@@ -142,13 +167,16 @@ async function frozenAmong(
   return distinct([...named, ...evidence.map((credential) => ({ credential, key: '' }))]);
 }
 
-/** Returns the callers at each address that a cited credential introduced, unless it is the workload's first address. */
+/** Returns the callers at each address that appeared nearer to a cited request from it than to the workload's first. */
 function fromSameAddress(cited: readonly Caller[], seen: readonly Caller[]): Caller[] {
   const oldestFirst = seen.toSorted((one, other) => one.firstAt.localeCompare(other.firstAt));
-  const [, ...later] = Map.groupBy(oldestFirst, ({ address }) => address).values();
+  const [usual = [], ...later] = Map.groupBy(oldestFirst, ({ address }) => address).values();
   const isCited = ({ credential, address }: Caller): boolean =>
     cited.some((one) => one.credential === credential && one.address === address);
-  return later.filter((callers) => callers.slice(0, 1).some(isCited)).flat();
+  const startOf = ([first]: readonly Caller[]): number => Date.parse(first?.firstAt ?? '');
+  const cameWithThief = (callers: readonly Caller[]): boolean =>
+    startOf(callers.filter(isCited)) - startOf(callers) <= startOf(callers) - startOf(usual);
+  return later.filter((callers) => callers.some(isCited) && cameWithThief(callers)).flat();
 }
 
 /** Whoever has a renewed certificate may have had its whole line, and a bearer token can be exchanged again. */

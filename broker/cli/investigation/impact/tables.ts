@@ -237,6 +237,12 @@ export function widerTables(compromise: Compromise, limit: number): Record<strin
   );
 }
 
+/** Returns those of the wider tables that list what may still work. */
+export function lastingTables(compromise: Compromise, limit: number): Table[] {
+  const tables = widerTables(compromise, limit);
+  return ['logins', 'certificates', 'sshCertificates', 'jwts'].flatMap((name) => tables[name] ?? []);
+}
+
 function standingOf({ standing }: AffectedKey): Inline {
   return { text: STATUS_LABELS[standing], tone: standing === 'withdrawn' ? 'good' : 'warning' };
 }

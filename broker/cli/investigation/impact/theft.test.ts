@@ -163,6 +163,40 @@ describe("the thief's part", () => {
     );
   });
 
+  it("includes a credential that came from the thief's address before the cited one", async () => {
+    await using history = await afterUsualDay();
+    await loot(history, caller('quiet', AWAY));
+    await history.alert('canary', THIEF);
+    expect(await lead(history)).toMatch(new RegExp(`^The 2 suspect credentials ${LOOT}.* made 7 key uses`));
+  });
+
+  it('includes a credential that was frozen just before the first finding', async () => {
+    await using history = await afterUsualDay();
+    await loot(history, caller('first', HOME));
+    await history.freezeCertificate('first');
+    history.clock.jump(HOUR);
+    await history.alert('canary', THIEF);
+    expect(await lead(history)).toMatch(new RegExp(`^The 2 suspect credentials ${LOOT}.* made 7 key uses`));
+  });
+
+  it('includes a credential that only repeated a denial in the wrong network', async () => {
+    await using history = await afterUsualDay();
+    await history.alert('wrong-network', THIEF);
+    await history.use(caller('repeat', '203.0.113.8', { decision: 'deny' }), 'sign', 'jwt');
+    await loot(history, caller('repeat', HOME));
+    expect(await lead(history)).toMatch(new RegExp(`^The 2 suspect credentials ${LOOT}.* made 7 key uses`));
+  });
+
+  it('excludes a replica that has long had the address', async () => {
+    await using history = await TheftHistory.open();
+    await history.use(OWNER, 'sign', 'jwt', 4);
+    await history.use(caller('replica', '10.1.0.3'), 'sign', 'jwt', 3);
+    history.clock.jump(3 * HOUR);
+    await loot(history, caller('stolen', '10.1.0.3'));
+    await history.alert('canary', caller('stolen', '10.1.0.3'));
+    expect(await lead(history)).toMatch(new RegExp(`^The suspect credential ${LOOT}.* made 7 key uses`));
+  });
+
   it("excludes the owner's key, which the recovery froze", async () => {
     await using history = await afterUsualDay();
     await loot(history, THIEF);
@@ -247,6 +281,31 @@ describe('every use counts, and the answer says why,', () => {
     const burst = await history.alert('unusual-rate', OWNER);
     expect(await lead(history)).toMatch(new RegExp(`^28 key uses.*finding ${burst} does not single out`));
   });
+});
+
+it.each([true, false])(
+  'does not blame a later freeze of the workload on an old theft (finding: %s)',
+  async (hasFinding) => {
+    await using history = await afterUsualDay();
+    await loot(history, THIEF);
+    if (hasFinding) await history.confirm(await history.alert('canary', THIEF));
+    await history.freezeCertificate('stolen');
+    history.clock.jump(72 * HOUR);
+    expect(await lead(history, `${IMPACT}&period=7d`)).toMatch(new RegExp(`^The \\w+ credential ${LOOT}`));
+    await history.freeze('workload', API, { why: 'INC-2' });
+    expect(await lead(history, `${IMPACT}&period=7d`)).toMatch(/^12 key uses are affected/);
+  },
+);
+
+it('lists in the incident report the JWTs that only the other use got', async () => {
+  await using history = await afterUsualDay();
+  await history.use(OWNER, 'sign-jwt', 'jwt');
+  await loot(history, THIEF);
+  await history.confirm(await history.alert('canary', THIEF));
+  await history.freeze('workload', API);
+  const incident = await gatherIncident(history.logs, { reference: 'INC-1' }, history.clock.now());
+  expect(incident.merged.jwts.count).toBe(1);
+  expect(renderMarkdown(incidentDocument(incident))).toMatch(/With the other use: .*JWTs/);
 });
 
 it('assesses a workload without any sign of theft as a whole', async () => {
