@@ -2,12 +2,14 @@
 
 import { logsOf } from '../../../audit/query/multi-log.ts';
 import { countAll } from '../../../audit/query/queries.ts';
+import { isSerious } from '../../../incident/anomaly/severity.ts';
 import { CUT_OFF } from '../../../state/cut-offs.ts';
 import { notice, paragraph } from '../../document/builders.ts';
 import type { Block, Inline, Tone } from '../../document/document.ts';
 import { formatCount } from '../../document/format.ts';
 import { countLink, keyLink, searchLink, sectionLink, workloadLink } from '../../document/links.ts';
 import { type Departures, departuresAmong, type Freeze } from '../../investigation/impact/departures.ts';
+import { BrokerNames } from '../../investigation/query/known-names.ts';
 import { TokenNames } from '../../investigation/query/token-names.ts';
 import { emergencyUsesOf } from '../../reports/emergency-uses.ts';
 import { activeFreezes } from './freezes.ts';
@@ -24,9 +26,10 @@ const STILL_TRUSTED = ' The broker has withdrawn those versions, but other syste
 export async function headline(request: ViewRequest, findings: readonly Finding[]): Promise<Block[]> {
   const { log, period } = request;
   const done = { ...period, decision: 'allow', performed: 'yes' };
+  const freezes = await activeFreezes(request);
   const [misuse, frozen, { groups }, emergencies] = await Promise.all([
-    misuseBlocks(request, findings),
-    freezeBlocks(request),
+    misuseBlocks(request, findings, freezes ?? []),
+    freezeBlocks(request, findings, freezes),
     countAll(log, { ...done, operation: [COMPROMISE, UNFREEZE] }, ['operation', 'key']),
     emergencyUsesOf(logsOf(log), period),
   ]);
@@ -62,11 +65,18 @@ export async function headline(request: ViewRequest, findings: readonly Finding[
   ];
 }
 
-async function freezeBlocks(request: ViewRequest): Promise<Block[]> {
-  const { log, period } = request;
-  const all = await activeFreezes(request);
+async function freezeBlocks(
+  request: ViewRequest,
+  findings: readonly Finding[],
+  all: readonly Freeze[] | undefined,
+): Promise<Block[]> {
+  const { client, log, period } = request;
   if (all === undefined) return [notice('warning', 'Your role cannot read the active freezes.')];
-  const departures = await departuresAmong(log, all);
+  const suspects = new Set(findings.filter(isSerious).map(({ workload }) => workload));
+  const unsuspected = all.filter(({ subject }) => !suspects.has(subject));
+  const departures = await departuresAmong(log, unsuspected, () =>
+    new BrokerNames(client, log).active('workload'),
+  );
   const newestFirst = all
     .filter((one) => one.kind !== CUT_OFF && !departures.freezes.has(one))
     .toSorted(({ since: one = '' }, { since: other = '' }) => other.localeCompare(one));

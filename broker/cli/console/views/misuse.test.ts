@@ -27,6 +27,14 @@ async function top(history: TheftHistory, address = '/', logs = history.logs): P
   return blocks.flatMap((block) => ('text' in block ? [plainText(block.text)] : [])).join('\n');
 }
 
+function setAccess(
+  history: TheftHistory,
+  policy = '',
+  administrators = ['spiffe://example.org/operator'],
+): void {
+  history.answers['GetAccess'] = { policy: Buffer.from(policy), administrators };
+}
+
 async function confirmedTheft(): Promise<TheftHistory> {
   const history = await TheftHistory.open();
   await history.use(OWNER, 'mac', 'webhook');
@@ -92,11 +100,22 @@ describe('confirmed misuse', () => {
     expect(await top(history)).toMatch(/^Confirmed misuse.*Not contained/);
   });
 
-  it('leaves once its entries are pruned', async () => {
-    await using history = await confirmedTheft();
+  it.each([
+    ['workload', API],
+    ['cut-off', cutOffSubject({ workload: API, time: ALL_TIME.until, admitted: [] })],
+    ['credential', THIEF.credential],
+  ])('leaves once its entries are pruned, but only after a freeze of its %s', async (kind, subject) => {
+    await using history = await TheftHistory.open();
+    await history.freezeCertificate('earlier');
+    await history.confirm(await history.alert('canary', THIEF));
+    history.clock.jump(MONTH);
+    await history.freeze('workload', `${API}-other`);
     const [{ origin, log }] = history.logs;
     const page = async (...query) => ({ ...(await log.page(...query)), prunedBefore: 99 });
-    expect(await top(history, '/', [{ origin, log: { ...log, page } }])).not.toContain('misuse');
+    const pruned = [{ origin, log: { ...log, page } }];
+    expect(await top(history, '/', pruned)).toMatch(/^Confirmed misuse.*Not contained/);
+    await history.freeze(kind, subject);
+    expect(await top(history, '/', pruned)).not.toContain('misuse');
   });
 
   it('is the only one shown among many that are contained', async () => {
@@ -131,6 +150,7 @@ describe('confirmed misuse', () => {
 
 it('sums up departures apart from the freezes, of which the newest come first', async () => {
   await using history = await TheftHistory.open();
+  setAccess(history);
   await history.freeze('workload', API, { why: 'left' });
   for (const name of ['ann', 'bob', 'cyd']) {
     await history.freeze('approver', name, { why: 'left' });
@@ -147,6 +167,30 @@ it('sums up departures apart from the freezes, of which the newest come first', 
   const text = await top(history);
   expect(text).toContain(`Frozen now: approver eve, workload ${API}.`);
   expect(text).toContain('Removed, and still blocked: 4 people and 1 workload.');
+});
+
+describe('a freeze is no departure', () => {
+  it('if its administrator remains one after an edit of the configuration', async () => {
+    await using history = await TheftHistory.open();
+    setAccess(history, '', [API]);
+    await history.freeze('workload', API, { isAdministrator: true });
+    await history.operate('method', 'config.edit', {});
+    expect(await top(history)).toContain(`Frozen now: workload ${API}.`);
+  });
+
+  it.each([
+    ['the policy still names its workload', (history) => setAccess(history, `workloads: [${API}]`)],
+    ['the policy cannot be read', (history) => delete history.answers['GetAccess']],
+    ['its workload has an alert', (history) => history.alert('canary', THIEF)],
+  ])("if it only has the reason of a person's removal, and %s", async (_and, more) => {
+    await using history = await TheftHistory.open();
+    setAccess(history);
+    await more(history);
+    await history.freeze('approver', 'bob');
+    await history.freeze('workload', API);
+    await history.operate('method', 'Admin.ProposePolicy', { why: 'remove bob: INC-1' });
+    expect(await top(history)).toContain(`Frozen now: workload ${API}.`);
+  });
 });
 
 it('shows each used-up limit that resets, however many callers have used up another', async () => {

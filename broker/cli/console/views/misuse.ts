@@ -4,9 +4,11 @@ import { logsOf, type NamedLog } from '../../../audit/query/multi-log.ts';
 import { isSerious } from '../../../incident/anomaly/severity.ts';
 import { parseFindingId } from '../../../incident/findings/finding-id.ts';
 import type { AnomalyFinding__Output } from '../../../proto/gen/lastmile/v1/AnomalyFinding.ts';
+import { parseCutOff } from '../../../state/cut-offs.ts';
 import { joined, notice } from '../../document/builders.ts';
 import type { Block, Inline } from '../../document/document.ts';
 import { viewLink, workloadLink } from '../../document/links.ts';
+import type { Freeze } from '../../investigation/impact/departures.ts';
 import {
   containmentOfSigns,
   containmentText,
@@ -35,8 +37,12 @@ interface Misuse extends SubjectContainment {
 }
 
 /** @param findings includes the acknowledged ones */
-export async function misuseBlocks(request: ViewRequest, findings: readonly Finding[]): Promise<Block[]> {
-  const shown = (await misuseAmong(request, findings))
+export async function misuseBlocks(
+  request: ViewRequest,
+  findings: readonly Finding[],
+  freezes: readonly Freeze[],
+): Promise<Block[]> {
+  const shown = (await misuseAmong(request, findings, freezes))
     .filter((one) => one.isOpen || one.isInPeriod || !isSettled(one))
     .toSorted((one, other) => rankOf(one) - rankOf(other));
   const { finished = [], unfinished = [] } = Object.groupBy(shown.slice(MAX_BANNERS), (one) =>
@@ -55,13 +61,19 @@ export async function misuseBlocks(request: ViewRequest, findings: readonly Find
   ];
 }
 
-async function misuseAmong({ log, period }: ViewRequest, findings: readonly Finding[]): Promise<Misuse[]> {
+async function misuseAmong(
+  { log, period }: ViewRequest,
+  findings: readonly Finding[],
+  freezes: readonly Freeze[],
+): Promise<Misuse[]> {
   const logs = logsOf(log);
   const isInPeriod = ({ firstAt, lastAt }: Finding) => lastAt >= period.since && firstAt < period.until;
   const confirmed = findings.filter(({ misuse }) => misuse);
-  const earlier = await unpruned(
-    logs,
-    confirmed.filter((one) => !isInPeriod(one)),
+  const outside = confirmed.filter((one) => !isInPeriod(one));
+  const pruned = await prunedAmong(logs, outside);
+  // Pruning also removes the entries that contained a misuse, so its verdict could never be "contained" again.
+  const earlier = outside.filter(
+    (one) => !pruned.includes(one) || !freezes.some((freeze) => mayAnswer(freeze, one)),
   );
   const open = findings.filter((one) => !one.misuse && isSerious(one));
   const serious = [...confirmed.filter(isInPeriod), ...open, ...earlier];
@@ -78,15 +90,22 @@ async function misuseAmong({ log, period }: ViewRequest, findings: readonly Find
   });
 }
 
-/** Pruning also removes the freezes that contained a misuse, so its verdict could never be "contained" again. */
-async function unpruned(logs: readonly NamedLog[], findings: readonly Finding[]): Promise<Finding[]> {
+async function prunedAmong(logs: readonly NamedLog[], findings: readonly Finding[]): Promise<Finding[]> {
   if (findings.length === 0) return [];
   const pruned = new Map<string, number>();
   for (const { origin, log } of logs) pruned.set(origin, (await log.page({}, { limit: 1 })).prunedBefore);
   return findings.filter(({ id, leafIndex }) => {
     const { origin = logs[0]?.origin ?? '' } = parseFindingId(id);
-    return leafIndex >= (pruned.get(origin) ?? 0);
+    return leafIndex < (pruned.get(origin) ?? 0);
   });
+}
+
+/** After pruning, nothing shows whose credential a freeze names. */
+function mayAnswer(freeze: Freeze, { workload, firstAt }: Finding): boolean {
+  const { kind, subject, since } = freeze;
+  if (kind === 'workload') return subject === workload;
+  if (since && since < firstAt) return false;
+  return kind === 'credential' || parseCutOff(freeze)?.workload === workload;
 }
 
 /** A denied copy is never called contained. Its verdict is `unknown` once it is frozen, and then no step is left. */

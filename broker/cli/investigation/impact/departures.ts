@@ -34,18 +34,34 @@ const WINDOWS_PER_QUERY = 200;
 const REMOVED = 'removed';
 const PROPOSAL = 'Admin.ProposePolicy';
 
-/** No freeze is marked as a departure, so this looks for the change that followed it. In doubt, a freeze is no departure. */
-export async function departuresAmong(log: LogQueries, all: readonly Freeze[]): Promise<Departures> {
+/**
+ * No freeze is marked as a departure, so this looks for the change that followed it. In doubt, a freeze is no departure.
+ * @param presentIds returns the SPIFFE IDs of the active policy and the administrators, or none if it cannot read them
+ */
+export async function departuresAmong(
+  log: LogQueries,
+  all: readonly Freeze[],
+  presentIds: () => Promise<readonly string[]>,
+): Promise<Departures> {
   const workloads = new Map(all.flatMap(removedWorkload));
   const named = all.filter(isOfName);
   const people = new Map<Freeze, string>();
+  const inferred = new Map<Freeze, string>();
   const entries = await entriesAround(log, named);
   for (const entry of entries) {
     const recent = named.filter(({ by, since }) => by === entry.subject && isSoonAfter(since, entry.time));
-    for (const [freeze, name] of removedByProposal(entry, recent)) people.set(freeze, name);
-    for (const freeze of removedAdministrators(entry, recent, entries)) {
-      people.getOrInsert(freeze, freeze.subject);
+    for (const [freeze, name] of removedByProposal(entry, recent)) {
+      const found = hasName(freeze, name) ? people : inferred;
+      found.set(freeze, name);
     }
+    for (const freeze of removedAdministrators(entry, recent, entries)) {
+      inferred.getOrInsert(freeze, freeze.subject);
+    }
+  }
+  // An incident's freezes share their reason, and an unrelated change may follow them.
+  const present = new Set(inferred.size > 0 ? await presentIds() : []);
+  for (const [freeze, name] of inferred) {
+    if (present.size > 0 && !present.has(freeze.subject)) people.getOrInsert(freeze, name);
   }
   return {
     people: [...new Set(people.values())],
@@ -88,10 +104,14 @@ function removedByProposal({ operation, detail }: Entry, recent: readonly Dated[
   if (operation !== PROPOSAL || name === undefined) return [];
   const start = why.slice(0, COMPARED_LENGTH);
   const same = recent.filter(({ reason = '' }) => reason.slice(0, COMPARED_LENGTH) === start);
-  const own = same.filter(({ subject }) => subject === name || subject.endsWith(`/${name}`));
+  const own = same.filter((freeze) => hasName(freeze, name));
   const [first] = own.map(({ since }) => since).sort();
   if (first === undefined) return [];
   return same.filter(({ since }) => since >= first).map((freeze) => [freeze, name]);
+}
+
+function hasName({ subject }: Freeze, name: string): boolean {
+  return subject === name || subject.endsWith(`/${name}`);
 }
 
 /** Someone who was only an administrator leaves with an edit of lastmile.yaml, which has no reason. */
