@@ -179,6 +179,11 @@ it.each(MISSPELT)(
   },
 );
 
+it('gives no plain zero if the lookup itself fails', async () => {
+  const busy = () => Promise.reject(new LastmileError('BUSY', 'try again', { performed: 'no' }));
+  expect((await open('/search?key=payments/jtw', whole(), busy)).text).toContain('could not be looked up');
+});
+
 it('lists every workload that a short name may stand for, and says which one it took if there is only one', async () => {
   expect((await open('/search?workload=api')).field.error).toBe(
     `api matches 2 names. Choose: ${BILLING}, ${PAYMENTS}`,

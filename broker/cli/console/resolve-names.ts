@@ -27,15 +27,18 @@ interface Miss {
   readonly missing: MissingName;
 }
 
+const NOT_LOOKED_UP = 'The names could not be looked up, so a zero may come from a mistyped one.';
+
 /** Runs the view with whole names. If it has nothing to show for a name, returns its form with the suggestions. */
 export async function withResolvedNames(path: string, view: View, request: ViewRequest): Promise<Document> {
   if (path === '/entry') return chooseLog(request) ?? (await view(request));
   const named = NAMED_VIEWS.get(path);
   if (named === undefined) return await view(request);
   const fields = named.names(request.params);
-  const all = await missesOf(request, fields, named.field !== undefined);
-  let { params } = request;
   const notices: Block[] = [];
+  const onFailure = () => notices.push(notice('warning', NOT_LOOKED_UP));
+  const all = await missesOf(request, fields, named.field !== undefined, onFailure);
+  let { params } = request;
   const misses: Miss[] = [];
   for (const miss of all) {
     const whole = soleCandidate(miss.missing);
@@ -62,11 +65,12 @@ async function missesOf(
   request: ViewRequest,
   fields: readonly NameField[],
   needsOne: boolean,
+  onFailure: () => void,
 ): Promise<Miss[]> {
   const { client, log, period } = request;
   const sources = { history: new History(logsOf(log)), brokers: [{ client }] };
   const asked = fields.map(({ kind, name }) => ({ kind, name, needsOne }));
-  const found = await missingNames(sources, asked, { period });
+  const found = await missingNames(sources, asked, { period, onFailure });
   const misses: Miss[] = [];
   for (const field of fields) {
     const { parameter, value, kind, name } = field;

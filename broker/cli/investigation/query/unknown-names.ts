@@ -45,6 +45,7 @@ interface SearchOptions {
   /** Limits the suggestions for the kinds that have a great many names, such as credentials. */
   readonly period?: Period;
   readonly needsWholeHistory?: boolean;
+  readonly onFailure?: () => void;
 }
 
 const MAX_NEAREST = 3;
@@ -88,6 +89,7 @@ export async function missingNames(
   } catch (error) {
     // The search reads more than the answer did, so a broker, a role or an archive may fail only here.
     if (error instanceof TypeError) throw error;
+    options.onFailure?.();
     return [];
   }
 }
