@@ -242,6 +242,7 @@ describe("the last change of a key's access", () => {
     ['a member of a role that destroys', joined('op'), true],
     ['a removed role that destroys', { roles: [BASE.roles[1]] }, true],
     ['a role that gains a method', { roles: [BASE.roles[0], role('reader', 'Audit.*', 'Admin.*')] }, true],
+    ['a role that loses the method', { roles: [role('op', 'Admin.GetKey'), BASE.roles[1]] }, true],
     ['a lifecycle rule', { lifecycle: [REMOVAL] }, true],
     ['governance', { governance: quorum(2) }, true],
     ['a tenant', { tenants: TENANTS, tenantFile: {} }, true],
@@ -282,6 +283,23 @@ describe("the last change of a key's access", () => {
     expect(await leafOf(site)).toBe(isAffected ? leaf : site.firstLeaf);
   });
 
+  it.each([
+    [
+      'a deny rule with a window',
+      { rules: [...BASE.rules, rule('no', { effect: 'deny', keys: ['*/k'], windows: NIGHT })] },
+    ],
+    [
+      'a rule that another one repeats',
+      { rules: [rule('r'), rule('same')], limits: {} },
+      { rules: [rule('r')], limits: {} },
+    ],
+    ['a waiting period', { keys: [{ id: 'all', keys: ['pay/*'], destroyAfter: '1d' }] }],
+  ])('may be the removal of %s', async (_, before, after = {}) => {
+    const site = await openSite({ ...BASE, ...before });
+    const leaf = await site.activate({ ...BASE, ...after });
+    expect(await leafOf(site)).toBe(leaf);
+  });
+
   it('may be a new administrator, or the suspension of the key, but not a restart', async () => {
     const site = await openSite(BASE);
     const leaf = await site.start('b', ROOT, WEB);
@@ -317,6 +335,7 @@ describe("the last change of a key's access", () => {
       rules.push(rule(`other${i}`, { keys: [`other/${i}`] }));
       await site.activate({ ...BASE, rules });
     }
+    await site.activate({ ...BASE, rules: rules.slice(0, -1) });
     expect(await site.opening(`/key?name=${KEY}&period=6h`)).toMatch(
       new RegExp(`last changed on 2026-03-.*#${leaf}.*by \\S+kim, approved by ann: the rule web was added`),
     );

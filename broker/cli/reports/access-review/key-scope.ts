@@ -23,6 +23,8 @@ const KEY_TERMS = ['maxDecryptions', 'decryptionEpoch', 'retire', 'destroyAfter'
 /** The lines about these parts do not always show whether they apply to a key. */
 const OPAQUE_LINE = /^(governance|lifecycle|tenant|calendar)\b|^(role|key) \S+ removed/;
 const TITLE_LINE = /^(\w+ \S+ (added|removed|changed)\b|no difference$)/;
+const REMOVED_RULE = /^rule \S+ removed/;
+const LOSS_LINE = /^spiffe:.* loses /;
 const WORD_SEPARATORS = /[\s"`,:;()[\]{}]+/;
 
 /**
@@ -77,6 +79,9 @@ export class KeyScope {
   mayBeAffectedBy(lines: readonly string[]): boolean {
     if (!lines.some((line) => TITLE_LINE.test(line))) return true;
     if (lines.some((line) => isCaveat(line) || OPAQUE_LINE.test(line))) return true;
+    // Only the lines of who loses show a removed rule's keys, and there are none if another rule repeats it.
+    const hasLoss = lines.some((line) => LOSS_LINE.test(line));
+    if (!hasLoss && lines.some((line) => REMOVED_RULE.test(line))) return true;
     const words = lines.flatMap((line) => line.split(WORD_SEPARATORS));
     return words.some((word) => this.#words.has(word) || this.#matches(word));
   }
