@@ -5,6 +5,7 @@ import { type Gap, unreadGap } from '../../../audit/history/verdict.ts';
 import type { ClosedPeriod } from '../../document/activity.ts';
 import { code, joined, paragraph, plainText } from '../../document/builders.ts';
 import type { Block, Inline, Tone } from '../../document/document.ts';
+import { messageText } from '../../document/message.ts';
 import { actor, byline, list, table, when } from '../blocks.ts';
 import { byTime, type Change, changesOf, describeChange, type Logs } from '../log-records.ts';
 import type { ReadPolicy } from '../stored-policy.ts';
@@ -168,7 +169,7 @@ export function accessChangeBlocks(
   return [
     ...detailed.flatMap((change) => [
       paragraph(heading(change)),
-      ...list(change.sentences),
+      ...list(change.sentences.map((sentence) => messageText(sentence))),
       ...lineBlocks(change, isFolded),
     ]),
     ...table(plain, columns, detailed.length > 0 ? '' : empty, Infinity),
