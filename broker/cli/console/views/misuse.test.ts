@@ -81,6 +81,7 @@ describe('confirmed misuse', () => {
       'another stolen credential works',
       (history) => history.use(caller('second', '203.0.113.7'), 'decrypt', 'data'),
     ],
+    ['the workload was frozen too', (history) => history.freeze('workload', API)],
     ['an alert is open', (history) => history.alert('canary', THIEF)],
     ['a finding names no credential', async (history) => history.confirm(await history.alert('canary', {}))],
   ])("is not contained by one credential's freeze while %s", async (_while, more) => {
@@ -89,6 +90,35 @@ describe('confirmed misuse', () => {
     await history.freezeCertificate('stolen');
     await history.withdraw('jwt');
     expect(await top(history)).toMatch(/Confirmed misuse.*Not contained/);
+  });
+
+  it('gives no verdict about its credential alone while an alert is open', async () => {
+    await using history = await confirmedTheft();
+    await history.freezeCertificate('stolen');
+    const address = `/impact?workload=${API}&period=90d`;
+    expect(await top(history, address)).toContain('For the stolen credential:');
+    await history.alert('canary', THIEF);
+    expect(await top(history, address)).not.toContain('For the stolen credential:');
+  });
+
+  it('stays while a member that is not read leaves its verdict unknown', async () => {
+    await using history = await TheftHistory.open(['a', 'b']);
+    await history.confirm(await history.alert('canary', THIEF));
+    await history.freeze('workload', API);
+    history.clock.jump(MONTH);
+    expect(await top(history, '/', history.logs.slice(1))).toMatch(
+      /^Confirmed misuse.*does not show whether/,
+    );
+  });
+
+  it('is not replaced by a later theft if an unfreeze left it uncontained', async () => {
+    await using history = await confirmedTheft();
+    await history.freeze('workload', API);
+    await history.unfreeze('workload', API);
+    history.clock.jump(MONTH);
+    await history.alert('canary', caller('last', '10.1.0.2'));
+    await history.freeze('workload', API);
+    expect(await top(history)).toMatch(/^Confirmed misuse.*Not contained: an affected key/);
   });
 
   it("stays if the detector's list is cut short", async () => {

@@ -187,6 +187,23 @@ describe("the thief's part", () => {
     expect(await lead(history)).toMatch(new RegExp(`^The 2 suspect credentials ${LOOT}.* made 7 key uses`));
   });
 
+  it('includes a new credential whose burst an open finding absorbed', async () => {
+    await using history = await afterUsualDay();
+    await history.use(THIEF, 'sign', 'jwt', 2);
+    await history.alert('unusual-rate', THIEF);
+    await history.use(caller('second', HOME), 'decrypt', 'data', 3);
+    expect(await lead(history)).toMatch(new RegExp(`^The 2 suspect credentials ${LOOT}`));
+  });
+
+  it('excludes a credential that was unfrozen again', async () => {
+    await using history = await afterUsualDay();
+    await loot(history, THIEF);
+    await history.alert('canary', THIEF);
+    await history.freeze('credential', OWNER.credential);
+    await history.unfreeze('credential', OWNER.credential);
+    expect(await lead(history)).toMatch(new RegExp(`^The suspect credential ${LOOT}`));
+  });
+
   it('excludes a replica that has long had the address', async () => {
     await using history = await TheftHistory.open();
     await history.use(OWNER, 'sign', 'jwt', 4);
