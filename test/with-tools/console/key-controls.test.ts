@@ -104,7 +104,9 @@ test("a key's page shows its own waiting requests, quorums, windows and budgets"
 
   await opened.go('/key?name=release/docs');
   expect(await textOf('Budgets')).toContain('5 of 5 calls');
-  expect(await textOf('Approvers and administrators')).not.toContain('removal');
+  const powers = await textOf('Approvers and administrators');
+  expect(powers).not.toContain('by rule removal');
+  expect(powers).toContain('destroy it, without approval');
 }, 240_000);
 
 test("a key's page gives the command's verdict on a phone's first screen", async () => {
