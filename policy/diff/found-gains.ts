@@ -2,6 +2,7 @@
 
 import { isMap, type PolicyText } from '../load/policy-text.ts';
 import { PatternIndex } from '../rule/pattern-index.ts';
+import { bypassedQuorums } from './bypassed-quorums.ts';
 import { defaultAt } from './default-values.ts';
 import type { AccessChange } from './diff-access.ts';
 import { widenings } from './direction.ts';
@@ -40,13 +41,10 @@ export function foundGains(
   access: readonly AccessChange[],
   otherGains: readonly string[],
 ): FoundGain[] {
-  const ofWorkloads = mergedChanges(
-    widestFirst(
-      access.filter(({ change }) => change === 'gains'),
-      before,
-    ),
-  );
+  const gains = access.filter(({ change }) => change === 'gains');
+  const ofWorkloads = mergedChanges(widestFirst(gains, before));
   return [
+    ...bypassedQuorums(before, after, gains),
     ...keyEntryPairs(before, after).flatMap(weakerKeys),
     ...combinedRules(before, after, new Set(otherGains)),
     ...ofWorkloads.map(({ text, first: { workloads, rules, isWithoutApproval } }): FoundGain => {

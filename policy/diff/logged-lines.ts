@@ -16,6 +16,8 @@ export interface AccessLine {
 /** These start the marked sentences that only the search can make. */
 export const WEAKER_KEYS_START = 'weaker settings apply to the keys ';
 export const COMBINED_RULE_START = 'together with other rules, ';
+export const BYPASS_START = 'around a quorum, ';
+const SEARCHED_STARTS = [WEAKER_KEYS_START, COMBINED_RULE_START, BYPASS_START];
 
 /** Entries without marked lines have this in place of a sentence. */
 export const UNNAMED_GAIN: RegExp = /^somebody may gain by the change to (\S+) ?(.*)$/;
@@ -66,9 +68,7 @@ function workloadGain(text: string): FoundGain | undefined {
 function searchedItemGain(line: string): FoundGain | undefined {
   if (isUnnamedSearchGain(line)) return { rank: 'wider access', text: line };
   const gain = markedGain(line);
-  return [WEAKER_KEYS_START, COMBINED_RULE_START].some((start) => gain?.text.startsWith(start))
-    ? gain
-    : undefined;
+  return SEARCHED_STARTS.some((start) => gain?.text.startsWith(start)) ? gain : undefined;
 }
 
 /** True if the line leaves out a gain that only a new search can put into words. */

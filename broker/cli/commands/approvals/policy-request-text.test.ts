@@ -243,6 +243,7 @@ describe('approvals show', () => {
       'wider access:',
       `  - ${id('job')} gains sign with k/new, by new`,
     ]);
+    expect(out).not.toContain('justification');
     expect(out).toMatch(/\| in force: sha256:.*\| proposed: sha256:.*\| role support changed/s);
   });
 
@@ -274,7 +275,9 @@ it("a workload's gain of a guarded key or of a pattern comes before those of ord
     rule('all', { workloads: [id('all')], keys: ['other/**'] }),
   ];
   const { text } = await requestFor(yamlOf({}), yamlOf({ rules: [...BASE.rules, ...added] }));
-  const rules = readPolicyRequest(text).gains.map((gain) => gain.text.split(' ').at(-1));
+  const [bypass, ...gains] = readPolicyRequest(text).gains;
+  expect(bypass).toMatchObject({ isDangerous: true, text: expect.stringContaining('the rule thief lets') });
+  const rules = gains.map((gain) => gain.text.split(' ').at(-1));
   expect(rules).toEqual(['thief', 'all', 'anybody', 'first']);
 });
 
