@@ -5,6 +5,7 @@ import type { Command } from 'commander';
 import { quoteLines, wrapForTerminal } from '../../../../policy/names/display-text.ts';
 import type { Branch } from '../../../../policy/quorum.ts';
 import { describeBranches, formatBranches, stillNeeded } from '../../../../policy/rule/describe-quorum.ts';
+import { POLICY_ACTIVATE } from '../../../approvals/governed-change.ts';
 import {
   ActError,
   type ApprovalRequest,
@@ -224,6 +225,8 @@ function attaching(approval: Approval__Output): AttachingRequest {
 const LABEL_COLUMNS = 15;
 
 function approvalText(approval: Approval__Output, content: Uint8Array | undefined): string {
+  // The text of a policy request starts with its reason.
+  const justification = parseDocument(approval).operation === POLICY_ACTIVATE ? '' : approval.why;
   const votes = approval.votes.map(({ approver, method, leafIndex, origin, lost }) =>
     printable(
       `${approver} (${method}, entry ${leafIndex}${origin === '' ? '' : ` of ${origin}`}${lost === '' ? '' : `, no longer counts: ${lost}`})`,
@@ -231,7 +234,7 @@ function approvalText(approval: Approval__Output, content: Uint8Array | undefine
   );
   const rest = fields([
     ['full ID', fullIdOf(approval.act)],
-    ['justification', wrapForTerminal(approval.why, LABEL_COLUMNS)],
+    ['justification', wrapForTerminal(justification, LABEL_COLUMNS)],
     ['state', stateOf(approval)],
     ['why', wrapForTerminal(reasonText(approval.reason), LABEL_COLUMNS)],
     ['by', approval.closedBy],

@@ -300,7 +300,10 @@ describe('--group', () => {
 
     it('adds the line that /enrol prints for a further device, and says that the first key stays', async () => {
       writeFileSync(cli.path('entry.yaml'), `      # A comment\n      - ${JSON.stringify(passkey)}\n`);
-      expect(await addPasskey()).toMatchObject({ code: 0, out: expect.stringContaining('stay valid') });
+      const { code, out } = await addPasskey();
+      expect(code).toBe(0);
+      expect(out).toContain('stay valid');
+      expect(out).toContain(`SHA-256 of publicKey: ${hash('sha256', cose)}`);
       expect(policy().approvers).toEqual([{ ...approver, keys: [first, passkey] }]);
     });
 

@@ -6,6 +6,7 @@ import { NONE } from '../../../../policy/schema/quorum-schema.ts';
 import { formatYaml, type YamlPath } from '../../../../policy/source/edit.ts';
 import { lastmile } from '../../../common/command-hint.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
+import { passkeyFingerprint } from '../../../common/text/passkey-fingerprint.ts';
 import { type Instance, policyStep } from '../workload/instance.ts';
 import type { GivenKey } from './approver-key-file.ts';
 
@@ -57,7 +58,13 @@ export function planEnrolment(instance: Instance, person: Person, groupIds: read
   const entry = formatYaml([approver]).trimEnd().split('\n');
   const hasFurtherKey = old !== undefined && approver !== old;
   const kept = hasFurtherKey ? [`${id}'s other keys stay valid; to remove a lost one, ${EDIT_ADVICE}`] : [];
-  return { id, additions, plan: [step, ...entry, ...kept, ...memberships] };
+  return { id, additions, plan: [step, ...entry, ...fingerprintLines(person), ...kept, ...memberships] };
+}
+
+/** Uses the words of the page /enrol, so that the two people can compare them. */
+function fingerprintLines({ given }: Person): string[] {
+  if (given?.key.method !== 'webauthn') return [];
+  return [`SHA-256 of publicKey: ${passkeyFingerprint(given.key.publicKey)}`];
 }
 
 /** The SPIFFE ID identifies the person, because it is what keeps them from approving their own requests. */
