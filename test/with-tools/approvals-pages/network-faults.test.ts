@@ -170,6 +170,17 @@ describe.each(['approve', 'reject'] as const)('after the broker has counted the 
   });
 });
 
+test('a read that a link supersedes leaves no mark on the next request', async () => {
+  const superseded = await strike('approval', 'late after');
+  const next = await site.breakNext('approval', 'late before');
+  await site.go(last);
+  await next.struck;
+  await superseded.release();
+  expect(await site.page.textContent('#problem')).toBe('');
+  await next.release();
+  await site.shows(last);
+});
+
 test('a second attempt that the first overtakes is shown as recorded', async () => {
   const broken = await strike('approve', 'cut before');
   await site.says('0 of 2 approvals', '#approval-status');
