@@ -39,10 +39,11 @@ interface ListOptions extends FrozenWorkloads {
 /** An approver's id, or a test that selects the requests that another caller may see. */
 export type Viewer = string | ((act: ApprovalRequest) => boolean);
 
-export interface Selection {
-  readonly limit: number;
-  /** Selects only the approvals that were, or were not, announced as approved. */
-  readonly isApproved?: boolean;
+export interface PendingApprovals {
+  readonly views: readonly ApprovalView[];
+  /** Each is false if the limit left out older approvals of its kind. */
+  readonly isOpenComplete: boolean;
+  readonly isApprovedComplete: boolean;
 }
 
 type Visibility = (request: Pick<Rejection, 'act' | 'groups'>) => boolean;
@@ -122,7 +123,7 @@ export class ApprovalLists {
     progress: QuorumProgress | undefined,
   ): Pick<ApprovalView, 'state' | 'blocked'> {
     if (open === undefined) return { state: row.state as ApprovalState, blocked: '' };
-    if (this.#options.validity.due(open) !== undefined) return { state: 'expired', blocked: '' };
+    if (this.#options.validity.hasEnded(open)) return { state: 'expired', blocked: '' };
     const blocked = progress?.isTooLate ? TOO_LATE : this.#blocked(open.act);
     return { state: progress?.isMet && blocked === '' ? 'approved' : 'open', blocked };
   }
@@ -144,9 +145,24 @@ export class ApprovalLists {
   }
 
   /** Lists the open approvals that `viewer` may see, newest first. */
-  async list(viewer: Viewer, selection: Selection): Promise<readonly ApprovalView[]> {
+  async list(viewer: Viewer, limit: number): Promise<readonly ApprovalView[]> {
     await this.#options.others?.catchUp();
-    return this.#views(await this.#openRows(viewer, selection), this.#visibleTo(viewer));
+    return this.#openViews(viewer, this.#newestOpen(viewer), limit);
+  }
+
+  /** Like `list`, but the waiting and the approved ones each have the limit, so that neither can hide the other. */
+  async pending(viewer: Viewer, limit: number): Promise<PendingApprovals> {
+    await this.#options.others?.catchUp();
+    const all = this.#newestOpen(viewer);
+    const waiting = all.filter(({ isApproved }) => !isApproved);
+    const approved = all.filter(({ isApproved }) => isApproved);
+    const beyond = new Set([...waiting.slice(limit), ...approved.slice(limit)]);
+    const listed = all.filter((open) => !beyond.has(open));
+    return {
+      views: await this.#openViews(viewer, listed, listed.length),
+      isOpenComplete: waiting.length <= limit,
+      isApprovedComplete: approved.length <= limit,
+    };
   }
 
   /** Lists the latest approvals in any state. Incomplete if the scan limit left older rows unread. */
@@ -216,21 +232,23 @@ export class ApprovalLists {
   }
 
   /** Selects in memory, because reading every open row in one query would block other requests. */
-  async #openRows(viewer: Viewer, { limit, isApproved }: Selection): Promise<readonly ApprovalRow[]> {
-    const { store, approvals } = this.#options;
+  #newestOpen(viewer: Viewer): OpenApproval[] {
     const maySee = this.#visibleTo(viewer);
-    const selected = [...approvals.values()].filter(
-      (open) => open.isApproved === (isApproved ?? open.isApproved),
-    );
+    const all = [...this.#options.approvals.values()];
+    return all.filter(({ act, quorum }) => maySee({ act, groups: quorum.groups })).reverse();
+  }
+
+  async #openViews(viewer: Viewer, all: readonly OpenApproval[], limit: number) {
+    const { store } = this.#options;
     const rows: ApprovalRow[] = [];
-    for (const open of selected.reverse()) {
+    for (const open of all) {
       if (rows.length >= limit) break;
-      if (!maySee({ act: open.act, groups: open.quorum.groups })) continue;
       const row = await awaitStore(store.find(open.row.id));
       if (row && OPEN_STATES.some((state) => state === row.state) && this.#maySee(viewer, row))
         rows.push(row);
     }
-    return rows.sort((a, b) => b.change - a.change);
+    rows.sort((a, b) => b.change - a.change);
+    return this.#views(rows, this.#visibleTo(viewer));
   }
 
   /** Reads the newest rows first, and yields between pages so that other requests are not blocked. */

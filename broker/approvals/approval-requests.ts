@@ -13,7 +13,6 @@ import type { EvidenceStore } from '../audit/write/evidence-store.ts';
 import { Failure } from '../common/errors/failure.ts';
 import type { ApprovalCloser, ApprovalCloserOptions } from './approval-closer.ts';
 import { openDraft } from './audit/approval-entries.ts';
-import { proposedPolicy } from './governed-change.ts';
 import type { OpenApproval } from './open-approvals.ts';
 import { approvalOf } from './open-approvals.ts';
 import {
@@ -26,6 +25,7 @@ import {
   RULE_CHANGED_MESSAGE,
   tooFewApproversFailure,
 } from './refusals.ts';
+import { substanceOf } from './rejection-history.ts';
 import {
   type ApprovalRequest,
   approvalDocument,
@@ -178,7 +178,8 @@ export class ApprovalRequests {
     const id = approvalId(document);
     // If another broker opens the approval first, the request gets that id instead of this one.
     if (act.bound !== undefined) approvalRequirement.onOpened?.(id);
-    const facts = openingFactsOf(approvalRequirement, act.content, proposedPolicy(approvalRequirement));
+    const attachment = attachmentOf(act, approvalRequirement);
+    const facts = openingFactsOf(approvalRequirement, act.content, substanceOf({ ...act, attachment }));
     const row = {
       id,
       requestKey,
@@ -190,7 +191,6 @@ export class ApprovalRequests {
       openedAt: now,
       notAfter: Date.parse(act.notAfter),
     };
-    const attachment = attachmentOf(act, approvalRequirement);
     await this.keepList(approvalRequirement);
     if (others !== undefined) {
       // In a cluster the audit entry comes first: peers could not tell a write in progress from a crashed one.

@@ -11,8 +11,8 @@ import { ApprovalCloser, type ApprovalCloserOptions } from './approval-closer.ts
 import {
   ApprovalLists,
   type FrozenWorkloads,
+  type PendingApprovals,
   type RecentDecisions,
-  type Selection,
   type Viewer,
 } from './approval-lists.ts';
 import { ApprovalRequests } from './approval-requests.ts';
@@ -273,8 +273,12 @@ export class ApprovalService implements Approvals, ChangeApprovals {
     return this.#votes.approverOf(spiffeId);
   }
 
-  list(viewer: Viewer, selection: Selection = { limit: 100 }): Promise<readonly ApprovalView[]> {
-    return this.#lists.list(viewer, selection);
+  list(viewer: Viewer, { limit = 100 }: { readonly limit?: number } = {}): Promise<readonly ApprovalView[]> {
+    return this.#lists.list(viewer, limit);
+  }
+
+  pending(viewer: Viewer, limit: number): Promise<PendingApprovals> {
+    return this.#lists.pending(viewer, limit);
   }
 
   history(viewer: Viewer, limit: number): Promise<RecentDecisions> {

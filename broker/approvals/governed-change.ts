@@ -45,6 +45,9 @@ export const NO_KEY = { key: '', version: 0, algorithm: '', catalogEntry: '' };
 
 export const POLICY_ACTIVATE = 'policy.activate';
 
+/** Ends the heading that approvers sign, so that approving a staged rollout does not approve an immediate one. */
+export const AT_ONCE = 'may come into force at all brokers at once, without stages';
+
 /** Begins the text of a request for a policy change. The two hashes tie an approval to this exact change. */
 export function changeHeading(before: string, after: string): string {
   return `in force: ${before}\nproposed: ${after}\n`;
@@ -61,13 +64,6 @@ export function replacedPolicy(
   if (operation !== POLICY_ACTIVATE) return undefined;
   if (catalogEntry !== '') return catalogEntry;
   return content.kind === 'shown' ? /^in force: (\S+)\n/.exec(content.text)?.[1] : undefined;
-}
-
-/** Returns the policy that a request proposes, if its text is at hand. */
-export function proposedPolicy({ operation, content, attachment }: ChangeRequest): string | undefined {
-  if (operation !== POLICY_ACTIVATE) return undefined;
-  const text = content.kind === 'shown' ? content.text : Buffer.from(attachment ?? []).toString();
-  return /^in force: \S+\nproposed: (\S+)\n/.exec(text)?.[1];
 }
 
 /**

@@ -8,7 +8,7 @@ import {
   SETTLE,
   START,
 } from '../../test/fakes/approvals/approval-fixture.ts';
-import { changeHeading, NO_KEY, POLICY_ACTIVATE, shownContent } from './governed-change.ts';
+import { AT_ONCE, changeHeading, NO_KEY, POLICY_ACTIVATE, shownContent } from './governed-change.ts';
 
 const MINUTE = 60_000;
 const DAY = 86_400_000;
@@ -124,13 +124,36 @@ describe('a request after a rejection', () => {
       },
     );
 
-    it('repeats one with the same differences, and only resembles another', async () => {
-      const id = await rejected(proposal('sha256:a', 'eve gains'));
-      expect(await shownFor(proposal('sha256:b', 'reason: new\neve gains'))).toMatchObject([
-        { id, isSame: true },
-      ]);
-      expect(await shownFor(proposal('sha256:c', 'bob gains'))).toMatchObject([{ id, isSame: false }]);
-    });
+    it.each([false, true])(
+      'repeats one with the same differences, and only resembles another (attached: %s)',
+      async (isAttached) => {
+        const id = await rejected(proposal('sha256:a', 'eve gains', isAttached));
+        const again = proposal('sha256:b', `${AT_ONCE}\nreason: new\neve gains`, isAttached);
+        expect(await shownFor(again)).toMatchObject([{ id, isSame: true }]);
+        const other = proposal('sha256:c', 'bob gains', isAttached);
+        expect(await shownFor(other)).toMatchObject([{ id, isSame: false }]);
+      },
+    );
+  });
+
+  it('is still a repeat if a list has the same files in another order and under other names', async () => {
+    const listing = (prefix: string, ...files: string[]) => {
+      const list = Buffer.from(files.map((file) => `${hash('sha256', file)}  ${prefix}${file}\n`).join(''));
+      const input = { kind: 'message', sha256: hash('sha256', 'a', 'base64url'), bytes: 1 };
+      return approvalRequirement('a', { manifest: { list, input } }, { covers: 'manifest' });
+    };
+    const id = await rejected(listing('', 'a', 'b'));
+    await fixture.restart();
+    expect(await shownFor(listing('new-', 'b', 'a'))).toMatchObject([{ id, isSame: true }]);
+    expect(await shownFor(listing('', 'a', 'c'))).toMatchObject([{ id, isSame: false }]);
+  });
+
+  it("is still a repeat if only the message's digest is sent", async () => {
+    const id = await rejected();
+    const digest = hash('sha256', PAYMENT, 'buffer');
+    const content = { kind: 'not-shown', sha256: hash('sha256', digest, 'base64url'), bytes: 32 };
+    const bare = approvalRequirement('', { content, digest: digest.toString('hex') }, { blind: true });
+    expect(await shownFor(bare)).toMatchObject([{ id, isSame: true }]);
   });
 
   it('hides a rejection from the requester, and from approvers and channels outside its groups', async () => {
@@ -145,6 +168,13 @@ describe('a request after a rejection', () => {
     expect(await fixture.service.list('alice')).toMatchObject([none]);
     expect(await fixture.seen(again)).toMatchObject(none);
     expect((await noticeOf(again)).repeats).toBeUndefined();
+  });
+
+  it("hides a rejection from a channel that only some of the request's groups share with it", async () => {
+    fixture.groups.set('security', new Set(['carol']));
+    await rejected();
+    const wider = approvalRequirement(PAYMENT, { why: 'again' }, { groups: ['treasury', 'security'] });
+    expect((await noticeOf(await fixture.ask(wider))).repeats).toBeUndefined();
   });
 
   const noticeOf = (id: string) =>

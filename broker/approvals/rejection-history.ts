@@ -7,7 +7,7 @@ import { hash } from 'node:crypto';
 import type { Quorum } from '../../policy/quorum.ts';
 import type { ScheduleClock } from '../common/schedule-clock.ts';
 import type { ApprovalRow, ApprovalStore } from '../state/tables/approval-rows.ts';
-import { proposedPolicy } from './governed-change.ts';
+import { AT_ONCE, type ChangeRequest, POLICY_ACTIVATE } from './governed-change.ts';
 import { REJECTED_DURING_LAST_USE } from './refusals.ts';
 import { type ApprovalRequest, parseApprovalRequest } from './request/approval-request.ts';
 import type { EarlierRejections } from './views/approval-view.ts';
@@ -118,13 +118,24 @@ function sameKeysOf(act: ApprovalRequest, facts: ApprovalRow['facts']): string[]
   const { operation, key, content, requester } = act;
   const keyOf = (...what: readonly unknown[]): string => JSON.stringify(['same', operation, key, ...what]);
   if (content.kind === 'any') return [keyOf(requester)];
-  const proposed = facts?.proposed ?? proposedPolicy(act);
-  if (proposed === undefined) return [keyOf(content.sha256)];
-  if (content.kind !== 'shown') return [keyOf(proposed), keyOf(content.sha256)];
+  const digests = [content.sha256, ...(facts?.substance ?? substanceOf(act))];
+  // The SHA-256 of a message, sent bare, gets the same signature as the message.
+  if (facts?.digest !== undefined) digests.push(Buffer.from(facts.digest, 'hex').toString('base64url'));
+  return digests.map((digest) => keyOf(digest));
+}
+
+/** Returns digests of what a policy change or a list of files asks for, which outlast a rewording. */
+export function substanceOf({ operation, content, attachment = new Uint8Array() }: ChangeRequest): string[] {
+  if (content.kind !== 'manifest' && operation !== POLICY_ACTIVATE) return [];
+  const text = content.kind === 'shown' ? content.text : Buffer.from(attachment).toString();
+  if (text === '') return [];
+  const lines = text.split('\n');
+  const digestOf = (parts: readonly string[]): string => hash('sha256', parts.join('\n'), 'base64url');
+  if (content.kind === 'manifest') return [digestOf(lines.map((line) => line.replace(/ .*/, '')).sort())];
   // The proposed policy outlasts a new reason or active policy, and the differences outlast a new comment in the file.
-  const lines = content.text.split('\n').slice(2);
-  const differences = lines.filter((line) => !line.startsWith('reason: ')).join('\n');
-  return [keyOf(proposed), keyOf(hash('sha256', differences))];
+  const [, proposed = '', ...rest] = lines;
+  const differences = rest.filter((line) => line !== AT_ONCE && !line.startsWith('reason: '));
+  return [digestOf([proposed]), digestOf(differences)];
 }
 
 function similarKeyOf({ operation, key, requester, onBehalfOf }: ApprovalRequest): string {

@@ -43,13 +43,22 @@ export class Validity {
 
   /** @throws Failure BUSY if the clock uncertainty exceeds the policy's limit */
   now(): number {
-    const { clock } = this.#options;
-    if (clock.uncertaintyMs() > this.#options.policy().maxClockDoubtMs) {
+    if (this.#isClockUncertain()) {
       throw new Failure('BUSY', 'the clock is too uncertain to determine whether approvals have expired', {
         because: 'clock-uncertain',
       });
     }
-    return clock.now();
+    return this.#options.clock.now();
+  }
+
+  #isClockUncertain(): boolean {
+    return this.#options.clock.uncertaintyMs() > this.#options.policy().maxClockDoubtMs;
+  }
+
+  /** False for an approval that only an uncertain clock keeps from being used, because the clock may recover. */
+  hasEnded(open: OpenApproval): boolean {
+    if (!this.#isClockUncertain()) return this.due(open) !== undefined;
+    return open.ending !== undefined || this.isVoid(open) || this.isCertainlyExpired(open);
   }
 
   /** True if the approval may have expired, or is certainly not yet valid. */

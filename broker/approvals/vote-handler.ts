@@ -222,7 +222,7 @@ export class VoteHandler {
    */
   reject(id: string, reason: string, by: Voter): Promise<ApprovalView> {
     return this.#auditingRefusals(by, OPERATIONS.reject, id, async () => {
-      const { closer, lists, others, requireState } = this.#options;
+      const { closer, lists, others, requireState, validity } = this.#options;
       requireState();
       requireReason(reason);
       if (others !== undefined) await others.catchUp();
@@ -230,7 +230,8 @@ export class VoteHandler {
       // Include approvals whose last use is in flight, so that releasing that use cannot reopen them.
       const open = this.#unsettled(id);
       if (open !== undefined) {
-        await this.#requireVotable(open, by);
+        // An uncertain clock must not keep anybody from stopping an approval that may become usable again.
+        await this.#requireLive(open, by, () => validity.isCertainlyExpired(open));
         this.#requireUnfrozen(by.approver);
         if (await this.#close(open, outcome, by, by.approver)) return this.#view(id, by.approver);
       }
@@ -299,11 +300,19 @@ export class VoteHandler {
   }
 
   /** @throws Failure */
-  async #requireVotable(open: OpenApproval, by: Voter): Promise<OpenApproval> {
+  #requireVotable(open: OpenApproval, by: Voter): Promise<OpenApproval> {
+    const { validity } = this.#options;
+    return this.#requireLive(open, by, () => {
+      validity.now();
+      return validity.isOver(open);
+    });
+  }
+
+  /** @throws Failure */
+  async #requireLive(open: OpenApproval, by: Voter, isExpired: () => boolean): Promise<OpenApproval> {
     const { votes, validity, closer } = this.#options;
     if (!votes.mayVoteOn(by.approver, open.quorum)) throw noSuchApproval();
-    validity.now();
-    if (validity.isOver(open)) throw new Failure('REQUEST_INVALID', 'the approval has expired');
+    if (isExpired()) throw new Failure('REQUEST_INVALID', 'the approval has expired');
     if (open.ending !== undefined) throw alreadyClosedFailure(open.ending);
     if (validity.isVoid(open)) {
       await closer.end(open, validity.voided(open));

@@ -15,6 +15,7 @@ function serve({
     cursor: async () => 0,
     get: async (_id, who) => (who.approver ?? who.spiffeId) && view,
     history: vi.fn(async () => ({ views: [], isComplete: true })),
+    pending: async () => ({ views: [], isOpenComplete: true, isApprovedComplete: false }),
     withdraw: vi.fn().mockRejectedValue(new Error('reached the store')),
   };
   const handlers = approvalsHandlers({
@@ -55,6 +56,11 @@ it("listing everyone's requests needs Approvals.List", async () => {
   const { approvals, call } = serve({ approver: 'bob' });
   await call('List', OTHER, ALL);
   expect(approvals.history.mock.lastCall[0]).toBe('bob');
+});
+
+it('gives open and approved requests a limit each, and says if either was reached', async () => {
+  const answer = await serve({ approver: 'bob' }).call('List', OTHER);
+  expect(codec('lastmile.v1.ListApprovalsResponse').decode(answer)).toMatchObject({ truncated: true });
 });
 
 it('gives a requester the content of its own key use, unless the rule denies it, and of no policy change', async () => {

@@ -101,19 +101,23 @@ export function approvalsHandlers(services: ApprovalsServices): ReadonlyMap<stri
     return seesAll ? () => true : (await voter(caller, 'List')).approver;
   }
 
-  serve('List', async ({ all, limit, key }, caller) => {
-    const viewer = await viewerOf(caller, all, key);
-    const cursor = await approvals.cursor();
+  async function listed(viewer: Viewer, all: boolean, limit: number) {
+    if (!all && limit === 0) {
+      const { views, isOpenComplete, isApprovedComplete } = await approvals.pending(viewer, DEFAULT_LIMIT);
+      return { views, truncated: !isOpenComplete || !isApprovedComplete };
+    }
     const most = limit === 0 ? DEFAULT_LIMIT : Math.min(limit, MAX_LIMIT);
     const { views, isComplete } = all
       ? await approvals.history(viewer, most + 1)
       : { views: await approvals.list(viewer, { limit: most + 1 }), isComplete: true };
-    return {
-      approvals: views.slice(0, most).map(wireApproval),
-      cursor,
-      truncated: !isComplete || views.length > most,
-      key,
-    };
+    return { views: views.slice(0, most), truncated: !isComplete || views.length > most };
+  }
+
+  serve('List', async ({ all, limit, key }, caller) => {
+    const viewer = await viewerOf(caller, all, key);
+    const cursor = await approvals.cursor();
+    const { views, truncated } = await listed(viewer, all, limit);
+    return { approvals: views.map(wireApproval), cursor, truncated, key };
   });
 
   serve('Get', async ({ id }, caller) => {

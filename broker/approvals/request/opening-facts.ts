@@ -3,17 +3,17 @@
 import { hash } from 'node:crypto';
 import { canonicalize } from '../../audit/entry/canonical.ts';
 import type { OpeningFacts } from '../../state/tables/approval-rows.ts';
-import type { ApprovalContent } from './approval-request.ts';
+import { type ApprovalContent, hasAttachment } from './approval-request.ts';
 import type { ApprovalRequirement } from './approval-requirement.ts';
 
-/** @param proposed the policy that the request proposes, if any */
+/** @param substance from `substanceOf` */
 export function openingFactsOf(
   { claimSets = [], digest }: ApprovalRequirement,
   approved: ApprovalContent,
-  proposed: string | undefined,
+  substance: readonly string[],
 ): OpeningFacts | undefined {
   if (approved.kind === 'not-shown' && digest !== undefined) return { claimSets, digest };
-  if (approved.kind === 'attached' && proposed !== undefined) return { claimSets, proposed };
+  if (hasAttachment(approved) && substance.length > 0) return { claimSets, substance };
   return claimSets.length === 0 ? undefined : { claimSets };
 }
 

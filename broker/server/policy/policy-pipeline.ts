@@ -6,6 +6,7 @@ import { everyQuorum, type WeakenedQuorum } from '../../../policy/diff/weakened-
 import { PolicyError } from '../../../policy/source/source-issue.ts';
 import type { ActivationTerms, PolicyProposal, ProposalTerms } from '../../api/control/policy-service.ts';
 import {
+  AT_ONCE,
   type ChangeApprovals,
   type ChangeRequirement,
   type Clearance,
@@ -15,7 +16,7 @@ import {
 import { Failure } from '../../common/errors/failure.ts';
 import type { Weakening } from '../../state/tables/activation-rows.ts';
 import { policyHash } from './history.ts';
-import { AT_ONCE, exceedsTenantView, findProposal, requestLines } from './proposal.ts';
+import { exceedsTenantView, findProposal, requestLines } from './proposal.ts';
 import { compileInSlices, type PolicyReadResult } from './reader.ts';
 import { allowanceFor, describeWeakened, weakeningLines, weakeningNote } from './weakening.ts';
 

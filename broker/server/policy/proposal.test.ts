@@ -16,8 +16,9 @@ import {
   UNGOVERNED,
 } from '../../../test/fakes/approvals/governance-fixture.ts';
 import { ruleOf, id as spiffeId, withTenants } from '../../../test/fakes/policy/tenant-policy.ts';
+import { AT_ONCE } from '../../approvals/governed-change.ts';
 import { AuditError } from '../../audit/entry/entry.ts';
-import { AT_ONCE, documentedRollout, findProposal, policyApprovalRequirement } from './proposal.ts';
+import { documentedRollout, findProposal, policyApprovalRequirement } from './proposal.ts';
 
 const THREE = policy('sign, mac');
 

@@ -5,6 +5,7 @@ import type { PolicySet } from '../../../policy/decision.ts';
 import { escapeHidden } from '../../../policy/names/display-text.ts';
 import { GOVERNANCE_RULE } from '../../../policy/quorum.ts';
 import {
+  AT_ONCE,
   type ChangeApprovals,
   type ChangeRequest,
   type ChangeRequirement,
@@ -19,8 +20,6 @@ import type { PolicyReadResult } from './reader.ts';
 /** Size limit as JSON. Longer text becomes an attachment to the approval request. */
 const MAX_SHOWN_BYTES = 16 * 1024;
 const MAX_ATTACHED_BYTES = 1024 * 1024;
-/** Ends the heading that approvers sign, so that approving a staged rollout does not approve an immediate one. */
-export const AT_ONCE = 'may come into force at all brokers at once, without stages';
 const TOO_LONG = 'incomplete: this text is cut at 1 MiB, so compare the two policies with `policy diff`';
 const CUT = '\n(cut here: read the whole of the proposed policy)\n';
 

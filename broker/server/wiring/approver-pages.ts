@@ -10,7 +10,7 @@ import type { IsFrozen } from '../../approvals/signatures/tally.ts';
 import type { Log } from '../../common/telemetry/log.ts';
 
 export interface PagesDependencies {
-  readonly service: Pick<ApprovalService, 'list' | 'recent' | 'get' | 'attachment' | 'approve' | 'reject'>;
+  readonly service: Pick<ApprovalService, 'pending' | 'recent' | 'get' | 'attachment' | 'approve' | 'reject'>;
   readonly policy: () => ApprovalPolicy;
   readonly isFrozen: IsFrozen;
   readonly onFreeze: (listener: () => void) => void;

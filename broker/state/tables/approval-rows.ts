@@ -25,8 +25,8 @@ export type ClaimSet = {
 export type OpeningFacts = {
   readonly claimSets: readonly ClaimSet[];
   readonly digest?: string;
-  /** The hash of a proposed policy whose text is attached, and so is deleted when the request closes. */
-  readonly proposed?: string;
+  /** Digests by which a repeat is recognised. The attachment that they come from is deleted when the request closes. */
+  readonly substance?: readonly string[];
 };
 
 /** One approval request. The row is not authoritative: the signatures and the audit log are. */

@@ -8,6 +8,7 @@ import {
   SETTLE,
 } from '../../../../test/fakes/approvals/approval-fixture.ts';
 import { makePasskey, passkeyAssertion } from '../../../../test/fakes/approvals/passkey.ts';
+import { shownContent, withApproval } from '../../../approvals/governed-change.ts';
 import { approvalDigest } from '../../../approvals/request/approval-request.ts';
 import { AuditError } from '../../../audit/entry/entry.ts';
 import { createPageApprovals } from './page-approvals.ts';
@@ -74,6 +75,34 @@ describe('rejecting on the pages', () => {
     const again = await fixture.ask(asked);
     expect((await pages().list(BOB)).open).toMatchObject([{ id: again, rejectedBefore: 'same' }]);
     expect((await pages().get(BOB, again)).earlierRejections).toMatchObject([{ id, reason: 'no' }]);
+  });
+
+  it.each([5001, 60 * MINUTE, Number.POSITIVE_INFINITY])(
+    'an approver can reject while the clock is uncertain by %d ms',
+    async (uncertaintyMs) => {
+      const id = await approved();
+      fixture.uncertaintyMs = uncertaintyMs;
+      await fixture.service.tick();
+      expect(await pages().get(BOB, id)).toMatchObject({ canReject: true });
+      expect((await pages().list(BOB)).approved).toMatchObject([{ id }]);
+      expect(await pages().reject(BOB, id, 'no')).toMatchObject({ state: 'rejected' });
+      fixture.uncertaintyMs = 0;
+      expect((await failureOf(fixture.service.take(approvalRequirement()))).reason).toBe('RATE_LIMITED');
+    },
+  );
+
+  it('an approved destruction that is then rejected does not run', async () => {
+    const content = shownContent('key', '{"version":1}');
+    const requirement = approvalRequirement('', { operation: 'Admin.DestroyKeyVersion', content });
+    const id = await approved(requirement);
+    await pages().reject(ALICE, id, 'still in use');
+    const destroy = vi.fn();
+    const governed = { approvals: fixture.service, requirement, recheck: () => undefined };
+    expect(await refusalOf(withApproval(governed, destroy))).toContain('still in use');
+    fixture.now += MINUTE;
+    expect((await failureOf(withApproval(governed, destroy))).reason).toBe('APPROVAL_REQUIRED');
+    expect(destroy).not.toHaveBeenCalled();
+    expect((await pages().list(BOB)).open).toMatchObject([{ rejectedBefore: 'same' }]);
   });
 
   it('an approver on whose behalf a request was made can reject it, unless frozen', async () => {

@@ -20,7 +20,7 @@ import { unsignedTerms } from './unsigned-terms.ts';
 import type { PageApprovals, SignedInApprover } from './webauthn-pages.ts';
 
 interface ApprovalDeskOptions {
-  readonly service: Pick<ApprovalService, 'list' | 'recent' | 'get' | 'attachment' | 'approve' | 'reject'>;
+  readonly service: Pick<ApprovalService, 'pending' | 'recent' | 'get' | 'attachment' | 'approve' | 'reject'>;
   readonly policy: () => ApprovalPolicy;
   readonly isFrozen: IsFrozen;
 }
@@ -75,21 +75,14 @@ export function createPageApprovals({ service, policy, isFrozen }: ApprovalDeskO
   };
   return {
     list: async ({ approver }) => {
-      // Each kind has its own limit, so that neither can push the other off the list.
-      const limit = MAX_LISTED + 1;
-      const waiting = await service.list(approver, { limit, isApproved: false });
-      const granted = await service.list(approver, { limit, isApproved: true });
+      const { views, ...completeness } = await service.pending(approver, MAX_LISTED);
       const recent = await service.recent(approver, RECENT_DECISIONS);
-      // A request can be approved between the two queries, and the votes can differ from what was announced.
-      const listed = [...waiting.slice(0, MAX_LISTED), ...granted.slice(0, MAX_LISTED)];
-      const views = [...new Map(listed.map((view) => [view.id, view])).values()];
       const inState = (state: string): ApprovalSummary[] =>
         views.filter((view) => view.state === state).map((view) => summary(view, approver));
       return {
         open: inState('open'),
-        isOpenComplete: waiting.length < limit,
         approved: inState('approved'),
-        isApprovedComplete: granted.length < limit,
+        ...completeness,
         recent: recent.views.map((view) => summary(view, approver)),
         isRecentComplete: recent.isComplete,
       };
