@@ -94,7 +94,7 @@ test('the overview links to the alarms, which show their remedies and the accept
   await admin.admin('DrainToken', { token: 'b', reason: 'planned', stranded });
   await go('/');
   expect(await section('Alarms').textContent()).toMatch(/\d alarms need a person/);
-  await follow(() => page.getByRole('link', { name: 'Show all alarms' }).click());
+  await follow(() => page.getByRole('link', { name: /^Show .* remedies$/ }).click());
   await checkLayouts('alarms');
   expect(await section('token-drained').allTextContents()).toEqual([
     expect.stringContaining('lastmile tokens undrain b'),
