@@ -307,6 +307,14 @@ describe('--group', () => {
       expect(policy().approvers).toEqual([{ ...approver, keys: [first, passkey] }]);
     });
 
+    it.each(['', ` --spiffe-id ${ERIN}`])('asks for a group, and not to drop the key (%j)', async (flags) => {
+      writeEntry('FILL-IN');
+      const { code, err } = await run(`client add erin --passkey entry.yaml${flags}`);
+      expect(code).toBe(2);
+      expect(err).toContain('name one of their groups');
+      expect(policy().approvers).toEqual([{ ...approver, keys: [first] }]);
+    });
+
     it("adds a new approver's entry only once the administrator says that it is the same person's", async () => {
       writeEntry('FILL-IN');
       expect(await addPasskey()).toMatchObject({

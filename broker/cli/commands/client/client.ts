@@ -1,12 +1,12 @@
 /** Defines `lastmile client`, which adds and removes people, and creates identities with the instance's CA. */
 
 import type { Command } from 'commander';
+import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import { ANSWER } from '../../runner/answer.ts';
 import { CONTROL, onDemand } from '../../runner/connections.ts';
 import { commandsOf } from '../../runner/runner.ts';
 import type { CliContext } from '../../shared/context.ts';
 import { lazy } from '../../shared/lazy.ts';
-import { rejectUnusedOptions } from '../../shared/unused-options.ts';
 import { ADMINISTRATOR } from '../workload/administrator.ts';
 import { CLIENT_OPTIONS } from '../workload/flags.ts';
 import { REMOVE_OPTIONS } from './remove/flags.ts';
@@ -33,9 +33,12 @@ export function addClientCommands(program: Command, context: CliContext): void {
     ],
     connection: onDemand(ADMINISTRATOR),
     timeoutSeconds: 30,
-    prepare({ flags, command }) {
+    prepare({ flags }) {
       if (flags.group !== undefined) return;
-      rejectUnusedOptions(command, ['sshKey', 'jwsKey', 'passkey'], '--group is not set');
+      if ((flags.sshKey ?? flags.jwsKey ?? flags.passkey) === undefined) return;
+      throw new CliError(EXIT.usage, "an approver's key would have no effect: --group is not set", {
+        advice: 'name the group that they join; for a further key, name one of their groups',
+      });
     },
     run: addClient,
     ...ANSWER,
