@@ -92,6 +92,26 @@ describe('confirmed misuse', () => {
     expect(await top(history)).toMatch(/Confirmed misuse.*Not contained/);
   });
 
+  it.each([
+    [2, false],
+    [9, true],
+  ])('stays if another credential outdid the burst while it was open (%i uses)', async (uses, stays) => {
+    await using history = await TheftHistory.open();
+    await history.use(OWNER, 'mac', 'webhook');
+    history.clock.jump(3 * HOUR);
+    await history.use(THIEF, 'sign', 'jwt', 5);
+    const finding = await history.alert('unusual-rate', THIEF);
+    await history.use(OWNER, 'sign', 'jwt', uses);
+    await history.confirm(finding);
+    await history.freezeCertificate('stolen');
+    await history.withdraw('jwt');
+    history.clock.jump(MONTH);
+    expect(/Confirmed misuse.*Not contained/.test(await top(history))).toBe(stays);
+    await history.freezeCertificate('owner');
+    await history.withdraw('webhook');
+    expect(await top(history)).not.toContain('misuse');
+  });
+
   it('gives no verdict about its credential alone while an alert is open', async () => {
     await using history = await confirmedTheft();
     await history.freezeCertificate('stolen');

@@ -110,12 +110,17 @@ function callerOf(entry: Entry, { signal, workload, firstAt }: LoggedFinding): C
   return { credential: text('credential'), key: text('credentialKey'), address, ...once };
 }
 
-/** Suspects each caller that is new, or that surged in the burst. They must have made most of it, or none is named. */
-async function burstCallers(
-  log: LogQueries,
-  finding: LoggedFinding,
-  seen: readonly Caller[],
-): Promise<Caller[]> {
+/** The requests that a finding about volume counts, around its burst. */
+interface Burst {
+  readonly start: string;
+  /** Each caller's count in as long a time before the burst. */
+  readonly usual: ReadonlyMap<string, number>;
+  readonly burst: readonly Caller[];
+  /** An open finding absorbs the bursts of other callers. */
+  readonly whileOpen: readonly Caller[];
+}
+
+async function burstOf(log: LogQueries, finding: LoggedFinding): Promise<Burst> {
   const { firstAt, raisedAt, acknowledgedAt } = finding;
   const during = (since: string, until: string): Promise<Caller[]> =>
     callersIn(log, { ...countedBy(finding), since, until });
@@ -123,11 +128,27 @@ async function burstCallers(
   const [before, burst, whileOpen] = await Promise.all([
     during(shifted(start, -BURST_MS), start),
     during(start, earliest(shifted(firstAt, BURST_MS), shifted(raisedAt, 1))),
-    // An open finding absorbs the bursts of other callers.
     during(start, earliest(shifted(firstAt, HOUR_MS), acknowledgedAt)),
   ]);
+  return { start, usual: new Map(before.map((one) => [idOf(one), one.count])), burst, whileOpen };
+}
+
+/** Returns the callers that outdid a burst while its finding was open. Each may be the owner under load, or the thief. */
+export async function absorbedCallers(log: LogQueries, finding: LoggedFinding): Promise<Caller[]> {
+  if (!isVolume(finding.signal)) return [];
+  const { usual, burst, whileOpen } = await burstOf(log, finding);
+  const usualHour = (one: Caller): number => (usual.get(idOf(one)) ?? 0) * (HOUR_MS / BURST_MS);
+  return whileOpen.filter((one) => one.count > Math.max(totalOf(burst), 2 * usualHour(one)));
+}
+
+/** Suspects each caller that is new, or that surged in the burst. They must have made most of it, or none is named. */
+async function burstCallers(
+  log: LogQueries,
+  finding: LoggedFinding,
+  seen: readonly Caller[],
+): Promise<Caller[]> {
+  const { start, usual, burst, whileOpen } = await burstOf(log, finding);
   const known = new Set(seen.filter((one) => one.firstAt < start).map(idOf));
-  const usual = new Map(before.map((one) => [idOf(one), one.count]));
   const total = totalOf(burst);
   const isNew = (one: Caller): boolean => !known.has(idOf(one));
   const hasSurged = (one: Caller): boolean =>

@@ -10,7 +10,7 @@ import { FREEZE } from '../../../incident/findings/records.ts';
 import { frozenNameIn } from '../../../incident/impact/freezes.ts';
 import type { Window } from '../../../incident/impact/report.ts';
 import { parseCutOff } from '../../../state/cut-offs.ts';
-import { type Caller, callersBehind, callersIn, earliest } from './finding-callers.ts';
+import { absorbedCallers, type Caller, callersBehind, callersIn, earliest } from './finding-callers.ts';
 import type { LoggedFinding } from './logged-findings.ts';
 import { shifted, windowBefore } from './theft-window.ts';
 
@@ -71,9 +71,19 @@ export async function attributionOf(
     ? `finding ${unexplained.id} does not single out a credential`
     : laterIncident(ofWorkload, signs, freezesOf(byHand, freezes), window);
   const stolen = distinct([...byHand, ...origins.flat()]);
-  const isLimitedToCredentials =
-    doubt === undefined && byHand.length > 0 && isClosed(signs) && ofWorkload.length === 0;
+  const isAnswered = doubt === undefined && byHand.length > 0 && isClosed(signs) && ofWorkload.length === 0;
+  const isLimitedToCredentials = isAnswered && !(await hasOtherSurge(log, signs, [...byHand, ...suspected]));
   return { signs, stolen, doubt, cited, seen, isLimitedToCredentials };
+}
+
+/** True if a credential that nobody suspects would have raised a finding of its own, had none been open. */
+async function hasOtherSurge(
+  log: LogQueries,
+  signs: readonly LoggedFinding[],
+  suspects: readonly Credential[],
+): Promise<boolean> {
+  const absorbed = await Promise.all(signs.map((sign) => absorbedCallers(log, sign)));
+  return distinct([...suspects, ...absorbed.flat()]).length > distinct(suspects).length;
 }
 
 /** An open alert absorbs its repeats, so it may hide another credential. A denied copy has a verdict of its own. */
