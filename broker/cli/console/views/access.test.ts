@@ -67,6 +67,19 @@ it('says who made each freeze, when and why, or that the role may not know', asy
   expect(await site.text('/access')).toContain('your role needs `Admin.ListFreezes`');
 });
 
+it('folds away the freezes of people who left, and not an older one of an incident', async () => {
+  const site = await openSite({});
+  await site.freeze('approver', 'ann', 'lost laptop');
+  for (let i = 0; i < 9; i++) {
+    await site.freeze('approver', `leaver${i}`, 'left');
+    const detail = { why: `remove leaver${i}: left` };
+    await site.append({ kind: 'method', operation: 'Admin.ProposePolicy', subject: ROOT, detail });
+  }
+  const { blocks } = (await site.show('/access')).sections.find(({ title }) => title === 'Freezes');
+  expect(blocks[0].rows).toHaveLength(8);
+  expect(JSON.stringify(blocks[0].rows[0])).toContain('lost laptop');
+});
+
 it.each(['dee', 'approver/dee', id('dee'), 'github:actor_id=7'])(
   'finds a removed approver as %s',
   async (name) => {

@@ -15,6 +15,8 @@ import { code, joined, paragraph } from '../../document/builders.ts';
 import type { Block, Document, Inline, Link, Section, Stat } from '../../document/document.ts';
 import { formatPeriod, formatTime } from '../../document/format.ts';
 import { keyLink, personLink, sectionLink, workloadLink } from '../../document/links.ts';
+import { type Departures, departuresAmong } from '../../investigation/impact/departures.ts';
+import { BrokerNames } from '../../investigation/query/known-names.ts';
 import { activeModel } from '../../investigation/query/reviewed-policy.ts';
 import { TokenNames } from '../../investigation/query/token-names.ts';
 import { accessChanges } from '../../reports/access-history/access-changes.ts';
@@ -45,6 +47,10 @@ export async function access(request: ViewRequest): Promise<Document> {
   );
   const { changes } = found;
   const details = model.frozen.all.length > 0 ? await ifAllowed(client.admin('ListFreezes', {})) : undefined;
+  const freezes = details?.freezes ?? [];
+  const departures = await departuresAmong(log, freezes, () =>
+    new BrokerNames(client, log).active('workload'),
+  );
   const hasFrozenToken = model.frozen.all.some(({ kind }) => kind === 'token');
   const tokens = hasFrozenToken ? await TokenNames.read(request) : undefined;
   const section = (title: string, blocksOf: (fold: Fold) => Block[]): Section => ({
@@ -67,7 +73,7 @@ export async function access(request: ViewRequest): Promise<Document> {
       section('People', (fold) => peopleBlocks(model, fold)),
       section('Administrators and roles', (fold) => roleBlocks(model, fold)),
       section('Approvers', (fold) => approverBlocks(model, fold)),
-      section('Freezes', (fold) => freezeBlocks(model, details?.freezes ?? [], tokens, fold)),
+      section('Freezes', (fold) => freezeBlocks(model, freezes, departures, tokens, fold)),
       section('Workloads', (fold) => workloadBlocks(model, fold)),
       section(CHANGES, (fold) => foldedChanges(fold, changes)),
     ],
@@ -189,10 +195,11 @@ function guardedCell({ actions, keys }: Guarded): Inline {
   ];
 }
 
-/** Newest first. @param details those that the role may list */
+/** Newest first, with those of removed people last. @param details those that the role may list */
 function freezeBlocks(
   { frozen }: AccessModel,
   details: readonly FreezeDetails[],
+  departures: Departures,
   tokens: TokenNames | undefined,
   fold: Fold,
 ): Block[] {
@@ -203,7 +210,8 @@ function freezeBlocks(
   const byName = new Map(details.map((one) => [`${one.kind} ${one.subject}`, one]));
   const rows = frozen.all
     .map((one) => byName.get(`${one.kind} ${one.subject}`) ?? { ...one, since: '', by: '', reason: '' })
-    .sort((a, b) => b.since.localeCompare(a.since));
+    .sort((a, b) => b.since.localeCompare(a.since))
+    .sort((a, b) => Number(departures.freezes.has(a)) - Number(departures.freezes.has(b)));
   const blocks = foldedTable(fold, rows, 'Nothing is frozen.', {
     Frozen: (one) => [`${one.kind} `, subjectCell(one)],
     Since: ({ since }) => formatTime(since),

@@ -47,6 +47,8 @@ export async function key(request: ViewRequest): Promise<Document> {
     (serial) => code(tokenNames.nameOf(serial)),
     'No token used it in this period.',
   );
+  const tokenNote =
+    tokens.length > 1 ? [paragraph('A use that a second token checked or retried counts for both.')] : [];
   const actions = [
     paragraph({ text: 'What would its compromise reach?', href: viewLink('/impact', own) }),
     // Any workload can request such a name, and a command would read it as an option.
@@ -78,7 +80,7 @@ export async function key(request: ViewRequest): Promise<Document> {
       { title: 'Uses and denials', blocks: [totals.timeline] },
       { title: 'Who uses it', blocks: table },
       { title: 'Versions', blocks: versions },
-      { title: 'Uses by token', half: true, blocks: [byToken] },
+      { title: 'Uses by token', half: true, blocks: [byToken, ...tokenNote] },
       { title: 'Actions', half: true, blocks: actions },
     ],
   };
