@@ -80,7 +80,7 @@ tokens:
   await fixture.restart();
   const pages = pagesAndEgress.pages({
     service: {
-      list: (...of) => fixture.service.list(...of),
+      pending: (...of) => fixture.service.pending(...of),
       recent: (...of) => fixture.service.recent(...of),
       get: (...of) => fixture.service.get(...of),
       attachment: (...of) => fixture.service.attachment(...of),
@@ -224,7 +224,9 @@ test('a removed approver is signed out immediately, and their vote no longer cou
   const [alice] = fixture.people;
   await fixture.service.approve(id, 'alice', await alice.sign(await documentOf(id)), alice.voter);
   fixture.approvers.delete('carol');
-  await press(page, 'Refresh', 'Sign in with your passkey.');
+  // The page may refresh by itself first, which hides the button.
+  await page.locator('#refresh').dispatchEvent('click');
+  await page.getByText('Sign in with your passkey.').waitFor();
   expect(await page.locator('#list-view').isVisible()).toBe(false);
   expect(await ask()).toBe(id);
 });
