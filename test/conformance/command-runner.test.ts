@@ -50,6 +50,7 @@ const UNREPORTED: Record<string, string> = {
   'ListTokenObjectsResponse.cursor': 'a search stops at its match, and `inventory` reads every page',
   'GetReadmissionResponse.cursor': '`tokens readmit` reads every page, or says why it could not',
   'CheckPolicyResponse.omittedWarnings': '`policy check` reports it, and other commands read only the errors',
+  'Approval.moreRejections': '`approvals show` and `approve` count them, and a list names only the latest',
   'PolicyGains.isIncomplete': GAINS,
   'PublicationStatus.leftOut': 'a whole list of the keys that are not published',
   'GetOutstandingResponse.historyIncomplete': 'a gap, which sets the exit code',

@@ -11,6 +11,7 @@ const SHELL = {
   script: '',
   commandOptions: {},
   address: (href) => href,
+  gapText: (gap) => gap,
 };
 const documentOf = (...blocks) => ({ title: 'T', gaps: [], sections: [{ blocks }] });
 const markdownOf = (block) => renderMarkdown(documentOf(block)).slice('# T\n\n'.length, -1);
