@@ -38,6 +38,7 @@ import { catalogIn, consumersIn, encryptionsIn, freezesIn, minDecryptIn } from '
 import { FakeToken } from '../tokens/fake-token.ts';
 import { inlineVerifier } from './inline-verifier.ts';
 import { callerOf, policyOf } from './key-use-fixture.ts';
+import { scheduleClock } from './schedule-clock.ts';
 
 /** A point at which a broker may crash: its durable state, and the data sent to tokens for signing. */
 export interface CrashPoint {
@@ -222,7 +223,7 @@ export class RepeatFixture {
       audit: log,
       evidence: { keep: async () => undefined },
       policy: () => this.policy,
-      clock: { now: () => Date.now(), uncertaintyMs: () => 0 },
+      clock: scheduleClock(),
       isFrozen: () => false,
       isWorkloadFrozen: () => false,
       isTokenKey: () => false,

@@ -5,6 +5,7 @@ it('does not credit every role of the login rules to whoever can log in', () => 
   const held = (role: string) => ({
     role,
     tenant: '',
+    methods: ['Audit.Query'],
     isOwn: true,
     loginRules: [`${role}.1`],
     stoppedBy: [],
