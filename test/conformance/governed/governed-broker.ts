@@ -144,7 +144,7 @@ export class GovernedBroker implements AsyncDisposable {
   async reject(approval: string): Promise<void> {
     await this.core.approvals.reject(approval, 'not this one', BEN.voter).catch((error) => {
       // A cluster cannot tell whether a reserved use has run, so it records the rejection but reports an error.
-      if (!error.message.includes('rejected after its last use was taken')) throw error;
+      if (!error.message.includes('has not reached a token yet is cancelled')) throw error;
     });
   }
 
