@@ -256,7 +256,7 @@ describe('a stolen identity', () => {
       expect(namesIn(listed(screen, 'Can use it now'))).toEqual(['invoices', 'payments']);
       expect(listed(screen, 'Permitted, but blocked now')).toContain(`${THIEF} (frozen)`);
       for (const power of ['Can rotate it', 'Can destroy it, with approval', 'Can change its rules'])
-        expect(namesIn(listed(screen, power))).toEqual(['dana', 'frank', 'olga', 'operator']);
+        expect(namesIn(listed(screen, power)), screen.text).toEqual(['dana', 'frank', 'olga', 'operator']);
     });
   });
 });
@@ -409,7 +409,8 @@ it("no panel of the auditor's console is unavailable, and it shows the one admin
     expect(response.status, path).toBe(200);
     expect(page, path).not.toMatch(/not available|your role/i);
   }
-  const access = await (await fetch(`${base}access`, { headers: { cookie } })).text();
+  const allChanges = 'access?all=changes-most-dangerous-first';
+  const access = await (await fetch(`${base}${allChanges}`, { headers: { cookie } })).text();
   expect(access.match(/spiffe:[\w/.]+(?= is no longer an administrator)/g)).toEqual([GUS]);
   server.child.kill();
   await server.ended;

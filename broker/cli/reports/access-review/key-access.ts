@@ -115,7 +115,7 @@ function listsOf(review: KeyReview, most: number): ScreenList[] {
 export function controlLists(review: ReviewedKey, most: number): ScreenList[] {
   return [
     { title: 'Can approve:', items: review.approvals.map((one) => approvalText(one, most)) },
-    ...powerLists(review),
+    ...powerLists(review, most),
     { title: 'The last change:', items: changeItems(review) },
     {
       title: 'Other freezes:',
@@ -133,8 +133,8 @@ function furtherLimits({ usedUp }: KeyReview): Text[] {
 /** The conclusion has the first sentence. */
 function changeItems({ lastChange }: ReviewedKey): string[] {
   const { sentences = [], reason = '' } = lastChange?.change ?? {};
-  if (sentences.length <= 1 && reason === '') return [];
-  return reason === '' ? [...sentences] : [...sentences, `its reason: ${reason}`];
+  const items = sentences.length > 1 ? [...sentences] : [];
+  return reason === '' ? items : [...items, `its reason: ${reason}`];
 }
 
 function exceptionTexts({ rule, alternatives }: KeyRule): string[] {
@@ -189,7 +189,7 @@ function approvalText(approval: KeyAccess['approvals'][number], most: number): s
 }
 
 /** Powers with the same holders and approvals share a list. */
-function powerLists(review: KeyAccess): ScreenList[] {
+function powerLists(review: KeyAccess, most: number): ScreenList[] {
   const onSchedule = (isSet: boolean) => (isSet ? ['the broker itself, as the policy schedules'] : []);
   const byFile = review.isGoverned
     ? []
@@ -199,7 +199,7 @@ function powerLists(review: KeyAccess): ScreenList[] {
     { verb: 'destroy it', power: review.destroy, others: onSchedule(review.isDestroyedAutomatically) },
     { verb: 'change its rules', power: review.changeRules, others: byFile },
   ].map(({ verb, power, others }) => {
-    const items = [...power.holders.map(holderText), ...others];
+    const items = [...holderTexts(power.holders, most), ...others];
     return { verb, approval: approvalClause(power), items: items.length > 0 ? items : ['no role allows it'] };
   });
   const alike = Map.groupBy(powers, ({ approval, items }) => JSON.stringify([approval, items]));
@@ -211,8 +211,14 @@ function powerLists(review: KeyAccess): ScreenList[] {
   );
 }
 
-function holderText(holder: RoleHolder): string {
-  return `${withMarks(holder.identity, marksOf(holder))}, in ${holder.roles.join(', ')}`;
+/** Where room is limited, the holders of the same roles share an item. */
+function holderTexts(holders: readonly RoleHolder[], most: number): string[] {
+  const rolesOf = ({ roles }: RoleHolder): string => roles.join(', ');
+  const nameOf = (holder: RoleHolder): string => withMarks(holder.identity, marksOf(holder));
+  if (!Number.isFinite(most)) return holders.map((one) => `${nameOf(one)}, in ${rolesOf(one)}`);
+  return [...Map.groupBy(holders, rolesOf)].map(
+    ([roles, alike]) => `${someOf(alike.map(nameOf), most * 2)}, in ${roles}`,
+  );
 }
 
 function approvalClause({ holders, approvalRules, withoutApproval }: Power): string {
