@@ -176,7 +176,10 @@ describe.each(SEEDS)('history %i', (seed) => {
       expect([...shown.keys()].sort()).toEqual(changes.map(({ leaf }) => leaf).sort());
       for (const { leaf, kind, author, approvedBy, sentences, differences } of changes) {
         const what = kind.endsWith('freeze') ? differences.map(({ who }) => who) : sentences;
-        for (const text of [author, ...approvedBy, ...what]) expect(shown.get(leaf)).toContain(text);
+        // The page shows code in its own font, without backticks.
+        for (const text of [author, ...approvedBy, ...what]) {
+          expect(shown.get(leaf)).toContain(text.replaceAll('`', ''));
+        }
       }
     }
   });

@@ -26,7 +26,8 @@ export async function openConsole(directory: string) {
       }),
     /** Returns the text of each listed change, by the entry that it cites. */
     async changes(period: { since: string; until: string }): Promise<Map<number, string>> {
-      const response = await get(`access?${new URLSearchParams(period)}`);
+      const unfolded = { ...period, all: 'changes-most-dangerous-first' };
+      const response = await get(`access?${new URLSearchParams(unfolded)}`);
       const page = await response.text();
       if (!response.ok) throw new Error(`the console answered ${response.status}: ${page}`);
       const section = page.slice(page.lastIndexOf('Changes, most dangerous first'));
