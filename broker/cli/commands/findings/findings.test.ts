@@ -1,7 +1,6 @@
 import { afterAll, beforeAll, expect, test } from 'vitest';
 import { CommandLine } from '../../../../test/fakes/commands/command-line.ts';
 
-const FIRST_AT = '2026-03-08T12:00:00.000Z';
 let shell: CommandLine;
 beforeAll(async () => {
   shell = await CommandLine.start();
@@ -62,11 +61,10 @@ test.each([true, false])(
   '`findings show` offers the response to a theft before learning the use as normal (frozen: %s)',
   async (frozen) => {
     const { out } = await run(['show', 'canary-1'], {
-      findings: [{ id: 'canary-1', workload: 'w', frozen, firstAt: FIRST_AT }],
+      findings: [{ id: 'canary-1', workload: 'w', frozen }],
     });
     const [theft, normal] = out.split('Only if the owner confirms');
     expect(theft.match(/lastmile (findings|unfreeze).*/g)).toEqual([expect.stringContaining('--misuse')]);
-    expect(theft).toContain('audit impact --workload w --since 2026-03-01T12:00:00.000Z');
     expect(theft.includes('lastmile freeze workload w')).toBe(!frozen);
     expect(normal).toContain('findings acknowledge canary-1 --reason');
     expect(normal.includes('lastmile unfreeze workload w')).toBe(frozen);
@@ -75,9 +73,7 @@ test.each([true, false])(
 
 test('`findings show` counts the occurrences for which it cites no entry', async () => {
   shell.answers('Query', {});
-  const seen = (count: number) => ({
-    findings: [{ id: 'canary-1', count, leaves: [1, 2], firstAt: FIRST_AT }],
-  });
+  const seen = (count: number) => ({ findings: [{ id: 'canary-1', count, leaves: [1, 2] }] });
   expect((await run(['show', 'canary-1'], seen(2))).out).not.toContain('not included');
   expect((await run(['show', 'canary-1'], seen(30))).out).toContain('not included: further occurrences (28)');
   const { out } = await run(['show', 'canary-1', '--json'], seen(30));

@@ -4,7 +4,6 @@ import { visibleCommand } from '../../../common/advice.ts';
 import { lastmileLine } from '../../../common/command-hint.ts';
 import { WRONG_NETWORK } from '../../../incident/anomaly/signals.ts';
 import type { AnomalyFinding__Output } from '../../../proto/gen/lastmile/v1/AnomalyFinding.ts';
-import { windowBefore } from '../../investigation/impact/theft-window.ts';
 
 type Line = ReturnType<typeof lastmileLine>;
 /** Commands by the sentence that introduces them. */
@@ -22,9 +21,9 @@ export function findingSteps(finding: AnomalyFinding__Output, address?: string):
     .join('');
 }
 
-function misuseSteps({ id, workload, frozen, firstAt }: AnomalyFinding__Output, show: Line): Steps {
+function misuseSteps({ id, workload, frozen }: AnomalyFinding__Output, show: Line): Steps {
   return {
-    'Next steps': [show, lastmileLine`audit impact --workload ${workload} --since ${windowBefore(firstAt)}`],
+    'Next steps': [show, lastmileLine`audit impact --workload ${workload}`],
     'If this is misuse, freeze the workload and follow the steps of its impact report': [
       ...(frozen ? [] : [lastmileLine`freeze workload ${workload} --reason ${id}`]),
       lastmileLine`findings acknowledge ${id} --misuse --reason '…'`,
