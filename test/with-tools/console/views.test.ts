@@ -130,7 +130,7 @@ test('lists keys, and shows one with its users, versions, tokens and rules', asy
   expect(await textOf('Rules')).not.toContain('ci-signs-images');
   await check('key');
   await opened.go('/key?name=decoy/root');
-  expect(await main()).toMatch(/no key with this name.*No rule names this key/s);
+  expect(await main()).toMatch(/No rule names this key.*no key with this name/s);
 });
 
 test("an anomaly finding's page shows a timeline, the audit entries it cites and the command to acknowledge it", async () => {

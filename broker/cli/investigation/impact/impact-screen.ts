@@ -37,7 +37,6 @@ export function impactScreen(assessment: Compromise): Screen {
     lists: [
       keyUseList(assessment),
       { title: `Remaining steps (${formatCount(steps.length)})`, items: steps, least: 2 },
-      ...otherUseLists(assessment),
       { title: `${OTHER_STEPS} (${formatCount(other.length)})`, items: other },
       { title: 'Notes', items: notes },
     ],
@@ -51,6 +50,8 @@ export function impactScreen(assessment: Compromise): Screen {
       ['Claim values', someOf(split?.values.map(({ value }) => `${split.claim}=${value}`) ?? [])],
       ['Changes attempted', someOf(tally(changesIn(assessment), ({ operation }) => operation))],
       ['Refused', someOf(refused.map(requestOf))],
+      // A list of its own would take the room of the remaining steps.
+      ['Other use', someOf(tally(assessment.theft?.other.rows ?? [], requestOf), 2)],
     ],
     details: 'the affected entries, credentials and keys, and the timeline',
   };
