@@ -160,7 +160,7 @@ describe.each(['approve', 'reject'] as const)('after the broker has counted the 
     expect(await site.offersApproval()).toBe(false);
   });
 
-  test('the page says so even if the call arrived after the page had given up', async () => {
+  test('the page says so even if the call arrived after the page had timed out', async () => {
     const broken = await strike(call, 'cut before');
     await site.says('has no record of it so far');
     await follow(last);

@@ -219,7 +219,7 @@ export class PageFixture {
         gate.resolve();
         return ended.promise;
       },
-      /** Hands the call to the broker, as a proxy can after the browser has given up. */
+      /** Hands the call to the broker, as a proxy can after the browser has timed out. */
       deliver: () => this.#deliver(name, late!),
     };
   }

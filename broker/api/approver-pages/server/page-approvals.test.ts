@@ -202,7 +202,7 @@ describe('a call that is sent again after a lost response', () => {
     expect(rejections()).toHaveLength(1);
   });
 
-  it('a vote is told that it was recorded, also once the request is used', async () => {
+  it('a vote is reported as recorded, also once the request is used', async () => {
     const id = await approved();
     expect(await refusalOf(fixture.approve(id, 1))).toContain('`bob` has already approved this request');
     (await fixture.service.take(approvalRequirement())).keep();
