@@ -10,11 +10,12 @@ import {
   mkdtempSync,
   readdirSync,
   readFileSync,
+  realpathSync,
   rmSync,
   writeFileSync,
 } from 'node:fs';
 import { tmpdir } from 'node:os';
-import { dirname, join, resolve } from 'node:path';
+import { dirname, join, relative, resolve } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import type protobuf from 'protobufjs';
 import { build, type OutputChunk } from 'rolldown';
@@ -106,7 +107,8 @@ async function bundleSdk(agentFiles: readonly string[]): Promise<OutputChunk[]> 
   const shared = agentFiles.flatMap(importsOf).filter((file) => !file.startsWith(AGENT));
   const { output } = await build({
     cwd: stage,
-    input: Object.fromEntries([ENTRY.code, ...shared].map((file) => [file.replace(/\.js$/, ''), file])),
+    // Each use of a module's export repeats the entry's name, so the name is not the whole path.
+    input: [...new Set([ENTRY.code, ...shared])],
     platform: 'node',
     external: (id, importer, isResolved) => importer !== undefined && !isResolved && isLibrary(id),
     resolve: { modules: [join(ROOT, 'node_modules')] },
@@ -122,6 +124,7 @@ async function bundleSdk(agentFiles: readonly string[]): Promise<OutputChunk[]> 
       exports: 'named',
       esModule: true,
       strict: true,
+      entryFileNames: ({ facadeModuleId }) => relative(realpathSync(stage), facadeModuleId ?? ''),
       chunkFileNames: 'client/[name]-[hash].js',
     },
   });
