@@ -45,6 +45,9 @@ async function serve(): Promise<void> {
   const { reexecWithHeapFlags } = await import('./server/process/heap-flags.ts');
   if (process.env[START_VARIABLE] === undefined) reexecWithHeapFlags(process);
   if (process.argv.includes('--help') || process.argv.includes('-h')) return runServe();
+  const { writeLogInBackground } = await import('./common/fs/background-output.ts');
+  const notice = '{"level":"warn","time":"%t","lines":%n,"msg":"lines of this log were dropped"}\n';
+  writeLogInBackground(isJournal ? withPriority('warn', notice) : notice);
   const { prepareAddons } = await import('./server/process/addons.ts');
   const copy = prepareAddons();
   if (copy !== undefined) return import(copy.href);

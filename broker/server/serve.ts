@@ -4,6 +4,7 @@ import { realpathSync } from 'node:fs';
 import type { Alarm } from '../common/alarms/alarm.ts';
 import { formatAddress } from '../common/config/values.ts';
 import { CliError, EXIT } from '../common/errors/cli-error.ts';
+import { printInBackground } from '../common/fs/background-output.ts';
 import { createLog, type Log, withMinimumLevel } from '../common/telemetry/log.ts';
 import { logAlarm } from '../common/telemetry/log-alarm.ts';
 import { messageOf } from '../common/unknown.ts';
@@ -186,10 +187,7 @@ function reloadFiles(core: Core, log: Log): void {
 }
 
 /** Runs until SIGTERM or SIGINT. SIGHUP reloads the configuration, policy, certificates and trust bundles. */
-export async function serve(
-  configPath: string,
-  stdout: { write(text: string, done: (error?: Error | null) => void): unknown },
-): Promise<void> {
+export async function serve(configPath: string): Promise<void> {
   const start = process.env[START_VARIABLE];
   delete process.env[START_VARIABLE];
   if (start !== undefined) return serveUnderSupervisor(configPath, JSON.parse(start) as Start, createLog());
@@ -207,9 +205,9 @@ export async function serve(
   const starting = startService(configPath, log);
   const service = await starting;
   logStartupAlarms(service.alarms, log);
-  stdout.write(`${JSON.stringify({ serving: service.addresses })}\n`, (error) => {
-    if (error) log('warn', 'the addresses were not printed', { error: String(error.cause ?? error) });
-  });
+  printInBackground(`${JSON.stringify({ serving: service.addresses })}\n`).catch((error: Error) =>
+    log('warn', 'the addresses were not printed', { error: error.message }),
+  );
   await Promise.race([stopped, service.ended]);
   await service.stop();
 }

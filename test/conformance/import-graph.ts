@@ -78,6 +78,7 @@ const CONFINED: Record<string, string[]> = {
     'broker/common/backoff.ts',
     'broker/common/command-hint.ts',
     'broker/common/text/',
+    'broker/common/fs/background-output.ts',
     'broker/common/fs/standard-streams.ts',
     'broker/common/fs/unfinished-files.ts',
     'broker/common/http/send.ts',

@@ -24,6 +24,7 @@ const SELDOM = [
   'broker/server/metrics-listener.ts',
   'broker/server/policy/cluster/cluster-policy.ts',
   'broker/server/serve.ts',
+  'broker/common/fs/background-output.ts',
   'broker/common/fs/standard-streams.ts',
   'broker/keys/destruction/destructions.ts',
   'broker/audit/history/own-history.ts',

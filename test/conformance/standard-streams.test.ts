@@ -25,6 +25,8 @@ const ALLOWED = [
   'broker/cli/shared/output-target.ts: descriptor 1',
   // The command's own exit code is passed on.
   "broker/client/agent/run-services.ts: a child's inherited output",
+  // It repeats the write until all bytes are written, and only services use it.
+  'broker/common/fs/background-output.ts: a write that may be short',
   // The child is `lastmile serve`.
   "broker/server/upgrade/supervisor.ts: a child's inherited output",
   // Its parent reads and parses the pipe.

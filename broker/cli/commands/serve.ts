@@ -28,7 +28,7 @@ export function addServe(program: Command, context: CliContext): void {
         flags.config === undefined
           ? resolve(context.cwd, flags.instance, 'lastmile.yaml')
           : resolve(context.cwd, flags.config);
-      return tasks.serve(config, context.stdout).catch((error: unknown) => rethrowWithRemedy(error, config));
+      return tasks.serve(config).catch((error: unknown) => rethrowWithRemedy(error, config));
     });
 }
 

@@ -5,6 +5,7 @@
 
 import { existsSync, readFileSync } from 'node:fs';
 import { setFlagsFromString } from 'node:v8';
+import { writeLogInBackground } from '../../common/fs/background-output.ts';
 import { isClosedPipe, printOutput, standardError } from '../../common/fs/standard-streams.ts';
 import { shownName } from '../../common/text/secret-path.ts';
 import { exitNow } from '../exit-now.ts';
@@ -85,6 +86,7 @@ async function main([name = '--help', ...args]: readonly string[]): Promise<numb
     return 0;
   }
   if (command === undefined) throw new UsageError(`unknown command \`${shownName(name)}\``);
+  if (!('run' in command)) writeLogInBackground('lastmile-agent: %n lines of this log were dropped\n');
   const accepted = [...AGENT_OPTIONS, ...command.options, ...('start' in command ? SERVICE_OPTIONS : [])];
   const known = ALL.flatMap(({ options }) => options);
   // The running agent has read these variables, and their relative paths may not resolve from here.

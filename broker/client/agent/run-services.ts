@@ -5,13 +5,16 @@ import { once } from 'node:events';
 import { chmodSync, mkdtempSync, rmSync } from 'node:fs';
 import { constants, tmpdir } from 'node:os';
 import { basename, join } from 'node:path';
-import { printOutput } from '../../common/fs/standard-streams.ts';
+import { setTimeout } from 'node:timers/promises';
+import { printInBackground } from '../../common/fs/background-output.ts';
 import { CANCEL_SIGNALS, withdrawOnCancel } from '../cancellation.ts';
 import { type Agent, log, openAgent } from './core/agent.ts';
 import type { Service, Variables } from './core/service.ts';
 import { type OptionSpec, type Settings, UsageError } from './core/settings.ts';
 import { type RunningService, serve } from './core/sockets.ts';
 import { forwardSignals, ignoreApplicationSignals, stopSignal } from './signals.ts';
+
+const PRINT_WAIT_MS = 3000;
 
 export const DAEMON_OPTIONS: readonly OptionSpec[] = [
   { name: 'socket', value: 'PATH', help: 'the socket of a single service' },
@@ -62,9 +65,11 @@ export async function runDaemon(services: readonly Service[], settings: Settings
   const stopped = stopSignal();
   return await withServices(services, agent, socketOf, async (variables, addresses) => {
     // The sockets work without this output.
-    printOutput(Object.entries(variables).map(shellLine).join('')).catch((error: Error) =>
-      log(error.message),
+    const printed = printInBackground(Object.entries(variables).map(shellLine).join('')).catch(
+      (error: Error) => log(`cannot write standard output: ${error.message}`),
     );
+    // A script may read the variables as soon as it sees the next line.
+    await Promise.race([printed, setTimeout(PRINT_WAIT_MS)]);
     log(`listening on ${addresses.join(', ')}`);
     await stopped;
     return 0;

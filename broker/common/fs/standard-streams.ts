@@ -3,12 +3,13 @@
  * Node's own streams ignore a short write to a file, and discard whatever is written to a block device.
  */
 
-import { fdatasyncSync, fstatSync, writeSync } from 'node:fs';
+import { existsSync, fdatasyncSync, fstatSync, writeSync } from 'node:fs';
 import { constants } from 'node:os';
 import type { Writable } from 'node:stream';
 import { getSystemErrorMap } from 'node:util';
 
 const NAMES = { 1: 'standard output', 2: 'standard error' } as const;
+const SHELL = '/bin/sh';
 const FULL_PIPE_WAIT_MS = 10;
 /** The errors of a file system that cannot synchronise a file. */
 const CANNOT_SYNC = ['EINVAL', 'ENOSYS', 'ENOTSUP'];
@@ -38,13 +39,12 @@ export function isOutputError(error: unknown): error is OutputError {
   return error instanceof Error && error.name === 'OutputError';
 }
 
-/** Blocks until all bytes are written. `onWritten` follows each part. @throws the system's error */
-export function writeFully(fd: number, bytes: Uint8Array, onWritten?: (total: number) => void): void {
+/** Blocks until all bytes are written. @throws the system's error */
+function writeFully(fd: number, bytes: Uint8Array): void {
   let total = 0;
   while (total < bytes.length) {
     try {
       total += writeSync(fd, bytes, total);
-      onWritten?.(total);
     } catch (error) {
       if ((error as NodeJS.ErrnoException).code !== 'EAGAIN') throw error;
       Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, FULL_PIPE_WAIT_MS);
@@ -127,4 +127,14 @@ export async function printOutput(content: string | Uint8Array): Promise<void> {
 /** True if the reader has closed the pipe, as `head` does. That deserves no message. */
 export function isClosedPipe(error: unknown): boolean {
   return error instanceof Error && 'code' in error && error.code === 'EPIPE';
+}
+
+/** Exits by replacing the process, because an ordinary exit waits for each thread that is blocked in a system call. */
+export function exitWithoutThreads(code: number): void {
+  // An ordinary exit does this too, for the programs that share these pipes.
+  for (const stream of [process.stdin, standardOutput().stream, standardError().stream]) {
+    (stream as { _handle?: { setBlocking?(isBlocking: boolean): void } })._handle?.setBlocking?.(true);
+  }
+  if (existsSync(SHELL)) process.execve?.(SHELL, [SHELL, '-c', `exit ${code}`], {});
+  else process.execve?.(process.execPath, ['node', '-e', `process.exit(${code})`], {});
 }

@@ -1,26 +1,15 @@
 /** The operational log, which is the broker's diagnostic output. */
 
 import { pino } from 'pino';
-import { writeFully } from '../fs/standard-streams.ts';
+import { standardError } from '../fs/standard-streams.ts';
 import { isStderrJournal, withPriority } from './journal.ts';
 
 export type LogLevel = 'info' | 'warn' | 'error';
 /** `message` must be constant. Put variable data in `fields`. */
 export type Log = (level: LogLevel, message: string, fields?: Record<string, string | number>) => void;
 
-/** True while standard error ends in a part of a line. */
-let isLineCut = false;
-
-/** Drops a line that cannot be written, because a full disk or a closed pipe must not stop a broker. */
 function writeLine(line: string): void {
-  const bytes = Buffer.from(isLineCut ? `\n${line}` : line);
-  try {
-    writeFully(2, bytes, (total) => {
-      isLineCut = total < bytes.length;
-    });
-  } catch {
-    // There is nowhere left to report it.
-  }
+  standardError().stream.write(line);
 }
 
 /** Writes JSON lines to standard error, and redacts fields whose names suggest a secret. This log is not evidence. */

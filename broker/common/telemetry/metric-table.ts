@@ -57,6 +57,7 @@ export interface MetricSources {
     readonly exported: number;
     readonly dropped: Readonly<Record<string, number>>;
   }[];
+  readonly droppedLogLines: () => number;
   readonly emergencyUses: () => number;
   readonly exhaustedRecords: () => number;
   readonly lowKeyPools: () => number;
@@ -345,6 +346,11 @@ export function metricTable(sources: MetricSources): readonly Metric[] {
     'lastmile.approvals.stopped',
     '1 if approvals are disabled because the state and the audit log disagree',
     () => [{ value: Number(sources.approvals().isStopped) }],
+  );
+  counter(
+    'lastmile.operational.log.dropped.lines',
+    'Lines of the operational log that were dropped because standard error was stalled, full or closed',
+    () => [{ value: sources.droppedLogLines() }],
   );
   gauge('lastmile.courier.queued', 'Notifications waiting for delivery to a webhook or hook', () => [
     { value: sources.courier().queued },

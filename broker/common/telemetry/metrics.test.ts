@@ -108,6 +108,7 @@ describe('Metrics', () => {
       'lastmile_approvals_open{state="pending"}': 3,
       'lastmile_approvals_open{state="approved"}': 1,
       lastmile_approvals_pending_age_seconds: 90,
+      lastmile_operational_log_dropped_lines_total: 7,
       lastmile_courier_queued: 6,
       lastmile_courier_lost_total: 1,
       'lastmile_certificate_expiry_timestamp_seconds{source="broker.certificate"}': 4600,

@@ -1,6 +1,7 @@
 /** Connects each metric to its source in the broker. */
 
 import { REFUSALS } from '../../api/gateway/protocol.ts';
+import { droppedLogLines } from '../../common/fs/background-output.ts';
 import type { MetricSources } from '../../common/telemetry/metric-table.ts';
 import { Metrics } from '../../common/telemetry/metrics.ts';
 import { startMetricsFile } from '../../common/telemetry/metrics-file.ts';
@@ -66,6 +67,7 @@ function sourcesOf(parts: BrokerComponents, report: StatusReport): Omit<MetricSo
     ...clientMetrics(parts),
     alarms: () => report.alarms.recent(),
     cluster: report.cluster?.metrics.bind(report.cluster),
+    droppedLogLines,
     requests: () => requests.all(),
     refusedHandshakes: () =>
       REFUSALS.map((reason) => [reason, refusedHandshakes.sinceStart.get(reason) ?? 0]),

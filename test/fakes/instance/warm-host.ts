@@ -9,6 +9,7 @@ import { createHook } from 'node:async_hooks';
 import { type EventEmitter, once } from 'node:events';
 import { existsSync, readdirSync, readFileSync, readlinkSync } from 'node:fs';
 import { pathToFileURL } from 'node:url';
+import { writeLogInBackground } from '../../../broker/common/fs/background-output.ts';
 
 /** Bounds the memory that finished brokers retain. */
 const MAX_RUNS = 25;
@@ -76,6 +77,10 @@ async function serve(args: readonly string[], run: number): Promise<void> {
 }
 
 process.on('disconnect', () => process.exit(1));
+// The log's thread lasts as long as its process, so all brokers share this one.
+writeLogInBackground('%n lines were dropped\n');
+const [logThread] = await once(process, 'worker');
+await once(logThread, 'online');
 const atStart = resources();
 for (let run = 1; ; run++) {
   const [args] = await once(process, 'message');

@@ -40,6 +40,7 @@ export const sources: MetricSources = {
   reconciliation: () => ({ findings: 1, problems: 0 }),
   keys: () => ({ unusable: 1, short: 4 }),
   otlp: () => [{ signal: 'traces', exported: 12, dropped: { 'queue-full': 6, rejected: 0 } }],
+  droppedLogLines: () => 7,
   emergencyUses: () => 2,
   clock: { offsetMs: () => 0, unseenMs: () => 0 },
   publicationAnswers: () => new Map([['304', 5]]),

@@ -13,6 +13,7 @@ import { startInstance } from '../../fakes/instance/instance.ts';
 import { FakeBroker } from '../../fakes/network/fake-broker.ts';
 import { BROKER, PAYMENTS } from '../../fakes/network/transport-fixture.ts';
 import { signalAtSpawn } from '../../fakes/system/signal-at-spawn.ts';
+import { stalledPipe } from '../../fakes/system/stalled-pipe.ts';
 
 const folder = mkdtempSync(join(tmpdir(), 'lastmile-core-'));
 const config = join(folder, 'agent.yaml');
@@ -150,6 +151,27 @@ test('the agent keeps serving if its output and its log cannot be written', asyn
   await expect.poll(() => hmac(join(sockets, 'transit.sock'))).toBe(200);
   child.kill();
   expect(await exited).toEqual([0, null]);
+});
+
+test('the agent serves and stops while nobody reads its output and its log', async () => {
+  using pipe = stalledPipe();
+  const sockets = mkdtempSync(join(folder, 'sockets-'));
+  const args = [AGENT, 'transit', '--config', config, '--socket-dir', sockets];
+  const child = spawn(process.execPath, args, { stdio: ['ignore', pipe.fd, pipe.fd] });
+  onTestFinished(() => void child.kill('SIGKILL'));
+  const exited = once(child, 'exit');
+  await expect.poll(() => hmac(join(sockets, 'transit.sock'))).toBe(200);
+  child.kill();
+  expect(await exited).toEqual([0, null]);
+});
+
+test('`exec` answers after a failure that it cannot log, although its command has made the pipe blocking', async () => {
+  using pipe = stalledPipe();
+  const script = 'ssh-add -l 2>&1; ssh-add -l 2>&1; exit 7';
+  const args = [AGENT, 'exec', '--config', config, '--', 'sh', '-c', script];
+  const child = spawn(process.execPath, args, { stdio: ['ignore', 'ignore', pipe.fd] });
+  onTestFinished(() => void child.kill('SIGKILL'));
+  expect(await once(child, 'exit')).toEqual([7, null]);
 });
 
 test('exec forwards a signal that arrives just as the command starts', () => {

@@ -44,7 +44,7 @@ async function setUp() {
   };
   mkdirSync(path('certs'));
   const first = await certify(key.versions[0]);
-  const command = `cd ${home} && test ! -e broken && cat current/ec/key.uri >> reloads`;
+  const command = `cd ${home} && test ! -e broken && echo reloading >&2 && cat current/ec/key.uri >> reloads`;
   const start = () =>
     serveHere(PKCS11, broker.client, [
       '--certificates',
@@ -132,6 +132,7 @@ test('picks up a key rotation after a broker outage, and retries a failed --relo
   await logged('the reload command failed');
   rmSync(path('broken'));
   await reloaded(2);
+  await logged('reloading');
 });
 
 test.each([

@@ -15,6 +15,7 @@ import {
   writeFileSync,
 } from 'node:fs';
 import { join } from 'node:path';
+import { createInterface } from 'node:readline';
 import { backoffMs } from '../../../common/backoff.ts';
 import { type Agent, describeError } from '../core/agent.ts';
 import { readCertificates } from './certificates.ts';
@@ -102,7 +103,7 @@ export class CurrentFiles {
     try {
       // The program of `exec` started with the current files.
       if (changes > 0 || process.env['LASTMILE_CHILD_PID'] === undefined) {
-        await run(this.#command);
+        await run(this.#command, this.#log);
         this.#log('pkcs11: the reload command succeeded');
       }
       if (changes === this.#changesSinceStart) rmSync(this.#marker, { force: true });
@@ -122,14 +123,15 @@ function replace(path: string, create: (temporary: string) => void): void {
   renameSync(temporary, path);
 }
 
-/** The command's output goes to the agent's log. */
-async function run(command: string): Promise<void> {
+/** The command's output goes through the agent's log, so that a stalled reader cannot block the command. */
+async function run(command: string, log: (line: string) => void): Promise<void> {
   const child = spawn(command, {
     shell: true,
-    stdio: ['ignore', 2, 2],
+    stdio: ['ignore', 'pipe', 'pipe'],
     timeout: RELOAD_TIMEOUT_MS,
     killSignal: 'SIGKILL',
   });
+  for (const input of [child.stdout, child.stderr]) createInterface({ input }).on('line', log);
   const [code, signal] = await once(child, 'exit');
   if (child.killed) throw new Error(`\`${command}\` did not finish in ${RELOAD_TIMEOUT_MS / 1000} seconds`);
   if (code !== 0) throw new Error(`\`${command}\` exited with ${code ?? signal}`);
