@@ -1,5 +1,6 @@
 /** Writes batches to write-ahead segments with group commit, and starts a new segment after any failure. */
 
+import { afterRunning, runningNow } from '../../../hsm-adapters/processes/pauses.ts';
 import { backoffMs } from '../../common/backoff.ts';
 import { TlogError } from '../tlog/hash.ts';
 import type { Batch } from './batch.ts';
@@ -63,7 +64,7 @@ export class SegmentWriter {
   #isStopped = false;
   readonly #stopped = Promise.withResolvers<void>();
   #cancelWatchdog: (() => void) | undefined;
-  /** When the running write began, as a `performance.now()` value. */
+  /** When the running write began, as a `runningNow()` value. */
   #writingSince: number | undefined;
 
   constructor(options: SegmentWriterOptions) {
@@ -114,9 +115,9 @@ export class SegmentWriter {
     return this.#pending;
   }
 
-  /** How long the running write has taken so far, or 0 without one. */
+  /** How long the running write has taken so far, less the pauses of the process, or 0 without one. */
   get writingMs(): number {
-    return this.#writingSince === undefined ? 0 : performance.now() - this.#writingSince;
+    return this.#writingSince === undefined ? 0 : runningNow() - this.#writingSince;
   }
 
   /** @throws TlogError if another writer has created a segment, or the latest segment was deleted or replaced */
@@ -168,7 +169,7 @@ export class SegmentWriter {
         continue;
       }
       try {
-        this.#writingSince = performance.now();
+        this.#writingSince = runningNow();
         await this.#write(batches);
         this.#writingSince = undefined;
       } catch (error) {
@@ -252,8 +253,11 @@ export class SegmentWriter {
   }
 
   #startWatchdog(): void {
-    this.#cancelWatchdog ??= this.#options.clock.after(this.#options.writeTimeoutMs, () => {
-      this.#options.onStalled(this.#pending);
-    });
+    const { clock, writeTimeoutMs, onStalled } = this.#options;
+    this.#cancelWatchdog ??= afterRunning(
+      writeTimeoutMs,
+      () => onStalled(this.#pending),
+      (ms, callback) => clock.after(ms, callback),
+    );
   }
 }

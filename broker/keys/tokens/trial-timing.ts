@@ -1,6 +1,7 @@
 /** Times one test of a token with the broker's own input, and compares that with the usual time. */
 
 import { isServing, type TokenAdapter, type TokenTrace } from '../../../hsm-adapters/adapter.ts';
+import { pausedMs } from '../../../hsm-adapters/processes/pauses.ts';
 import { profileOf } from '../../../hsm-adapters/profiles/token-profile.ts';
 import { type KeyOperation, SELF_TEST_TIMEOUT_MS } from '../key-self-test.ts';
 import type { TokenKeys } from '../token-keys.ts';
@@ -144,9 +145,10 @@ function asTest({ version, call, algorithm }: KeyOperation): KeyOperation {
   return { version, algorithm, call: call === 'encrypt' ? 'decrypt' : call };
 }
 
-/** Times a test's calls from when they get a session, which leaves out the worker's queue. */
+/** Times a test's calls from when they get a session, which leaves out the worker's queue. Pauses of the host do not count. */
 class CallTimer implements TokenTrace {
   readonly #started = performance.now();
+  readonly #pausedBefore = pausedMs();
   #longestMs: number | undefined;
 
   calls(): void {
@@ -159,7 +161,8 @@ class CallTimer implements TokenTrace {
 
   /** If no call has reported its time, returns the time since the test began. */
   longestMs(): number {
-    return this.#longestMs ?? performance.now() - this.#started;
+    const ms = this.#longestMs ?? performance.now() - this.#started;
+    return Math.max(0, ms - (pausedMs() - this.#pausedBefore));
   }
 }
 

@@ -1,7 +1,8 @@
 import { expect, it, vi } from 'vitest';
 import { AgedLog } from '../../../test/fakes/audit/aged-log.ts';
-import { draftOf } from '../../../test/fakes/audit/audit-log-fixture.ts';
+import { AuditLogFixture, draftOf } from '../../../test/fakes/audit/audit-log-fixture.ts';
 import { expectAlarm } from '../../../test/fakes/monitoring/alarms.ts';
+import { FakePauses } from '../../../test/fakes/runner/fake-pauses.ts';
 import { SlowDiskWatch } from './slow-disk.ts';
 
 function disk() {
@@ -53,4 +54,23 @@ it('the audit log reports the age of a write only while that write runs', async 
   await appended;
   expect(log.writingMs).toBe(0);
   await aged.close();
+});
+
+it('a pause of the process neither ages a write nor makes it time out', async () => {
+  const fixture = new AuditLogFixture();
+  const log = await fixture.open();
+  const { reached, release } = fixture.storage.holdSyncs();
+  {
+    using host = new FakePauses();
+    const outcome = log.append(draftOf('spiffe://example.org/orders')).catch(({ reason }) => reason);
+    await reached;
+    host.pause(60_000);
+    await fixture.clock.advance(6000);
+    expect(log.writingMs).toBeLessThan(1000);
+    expect(log.failure).toBeUndefined();
+    await fixture.clock.advance(6000);
+    expect(await outcome).toBe('AUDIT_UNAVAILABLE');
+  }
+  release();
+  await fixture.close();
 });

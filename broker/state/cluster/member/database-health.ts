@@ -4,6 +4,7 @@
  * The verdict is only reported. It refuses no call, because a slow database still serves and a freeze must be tried.
  */
 
+import { afterRunning } from '../../../../hsm-adapters/processes/pauses.ts';
 import { type DatabaseTrouble, STALE_REPLICA_MS } from '../cluster.ts';
 import { type Journal, JournalError, type JournalPoll } from '../journal.ts';
 import { LIVE_MS } from './peers.ts';
@@ -201,7 +202,7 @@ export class DatabaseHealth implements Pick<Journal, 'poll' | 'append' | 'beat' 
   #time(): Disposable & { readonly began: number; readonly isSlow: boolean } {
     let hasEnded = false;
     const end = (): void => {
-      clearTimeout(timer);
+      cancel();
       hasEnded = true;
       if (call.isSlow) this.#slowUntil = this.#now();
     };
@@ -212,7 +213,7 @@ export class DatabaseHealth implements Pick<Journal, 'poll' | 'append' | 'beat' 
       this.#slowUntil = Number.POSITIVE_INFINITY;
     };
     const limitMs = this.trouble?.condition === 'slow' ? STILL_SLOW_MS : SLOW_MS;
-    const timer = setTimeout(() => setImmediate(markSlow), limitMs);
+    const cancel = afterRunning(limitMs, () => setImmediate(markSlow));
     return call;
   }
 }

@@ -3,6 +3,7 @@
 import { isIP, Socket } from 'node:net';
 import { type ConnectionOptions, checkServerIdentity, createSecureContext } from 'node:tls';
 import pg from 'pg';
+import { afterRunning } from '../../../../hsm-adapters/processes/pauses.ts';
 import { joinHostPort } from '../../../../policy/names/peer-address.ts';
 import { readPemFile, readText } from '../../../common/text/read-file.ts';
 import { JournalError } from '../journal.ts';
@@ -173,14 +174,13 @@ export class Session {
   async #withTimeout<T>(limitMs: number, work: Promise<T>): Promise<T> {
     const late = Promise.withResolvers<never>();
     // Defer the rejection: after an event loop stall, the response may have arrived but not been read yet.
-    const timer = setTimeout(
-      () => setImmediate(late.reject, new NoAnswerError(`no answer within ${limitMs} ms`)),
-      limitMs,
+    const cancel = afterRunning(limitMs, () =>
+      setImmediate(late.reject, new NoAnswerError(`no answer within ${limitMs} ms`)),
     );
     try {
       return await Promise.race([work, late.promise]);
     } finally {
-      clearTimeout(timer);
+      cancel();
     }
   }
 
