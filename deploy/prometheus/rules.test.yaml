@@ -164,12 +164,24 @@ tests:
           series: 'lastmile_requests_total{method="KeyUse.Sign",outcome="INTERNAL",job="lastmile",instance="near"}',
           values: "0+1x60",
         }
+      - {
+          series: 'lastmile_requests_total{method="KeyUse.Sign",outcome="INTERNAL",job="lastmile",instance="out"}',
+          values: "0+10x60",
+        }
+      - {
+          series: 'lastmile_alarm_causes{id="workloads-refused",severity="critical",job="lastmile",instance="out"}',
+          values: "1x60",
+        }
     promql_expr_test:
-      - { expr: *fired, eval_time: 5m }
+      - expr: *fired
+        eval_time: 5m
+        exp_samples:
+          - &out { labels: '{alertname="LastmileCritical",instance="out",id="workloads-refused"}', value: 1 }
       - expr: *fired
         eval_time: 6m
         exp_samples:
           - { labels: '{alertname="LastmileRequestsFailing",instance="bad"}', value: 1 }
+          - *out
   - name: LastmileOverloaded
     interval: 15s
     input_series:
@@ -200,6 +212,11 @@ tests:
         }
       - {
           series: 'lastmile_alarm_causes{id="witness-failing",severity="warning",job="lastmile",instance="busy"}',
+          values: "1x60",
+        }
+      - { series: 'lastmile_queue_waiting{job="lastmile",instance="out"}', values: "101x60" }
+      - {
+          series: 'lastmile_alarms{id="workloads-refused",severity="critical",job="lastmile",instance="out"}',
           values: "1x60",
         }
     promql_expr_test:

@@ -155,6 +155,7 @@ groups:
                   unless on (job, instance) ALERTS{alertstate="firing", severity="critical", id=~"log-(unwritable|inconsistent)|disk-.*|path-.*|sink-.*|egress-down|witness-conflict"}
               )
           ) / sum without (method, outcome) (rate(lastmile_requests_total{method=~"KeyUse[.].*"}[5m])) > 0.01
+            unless on (job, instance) ALERTS{alertstate="firing", id="workloads-refused"}
         for: 5m
         labels: { severity: critical }
         annotations:
@@ -170,6 +171,7 @@ groups:
               )) > 1
               or max without () (last_over_time(lastmile_queue_waiting[3m])) > 100
           ) unless on (job, instance) ALERTS{alertstate="firing", id=~"token-(down|slow)|key-slow|cluster-database-unreachable|cluster-standby-away|log-unwritable"}
+            unless on (job, instance) max_over_time(lastmile_alarms{id="workloads-refused"}[1m]) > 0
         for: 10m
         labels: { severity: warning }
         annotations:

@@ -28,6 +28,9 @@ let pager: Pager;
 const nameOf = (labels: Labels): string => labels['id'] ?? labels['alertname'];
 const firstAlerts = (): string[] => pager.notifications.map(({ alerts }) => nameOf(alerts[0].labels));
 
+const ownAlerts = ({ forewarning }: Trouble): string[] =>
+  firstAlerts().filter((id, i) => i > 0 || id !== forewarning);
+
 function untilHealthy(): Promise<void> {
   return vi.waitFor(async () => {
     expect(await pager.alerts()).toEqual([]);
@@ -37,10 +40,11 @@ function untilHealthy(): Promise<void> {
 }
 
 /** Waits for the notifications, and then for any that would follow them. The caller checks which ones came. */
-async function untilPaged({ pages }: Trouble): Promise<void> {
+async function untilPaged(trouble: Trouble): Promise<void> {
+  const { pages } = trouble;
   if (pages.length === 0) await pager.settled();
   await vi
-    .waitUntil(() => pager.notifications.length >= pages.length, PATIENCE)
+    .waitUntil(() => ownAlerts(trouble).length >= pages.length, PATIENCE)
     .catch(() => expect.soft(firstAlerts(), 'notifications before the timeout').toEqual(pages));
   await pager.settled();
 }
@@ -102,7 +106,6 @@ it.each(Object.entries(TROUBLES).filter(([name]) => SELECTED.test(name)))('%s', 
   const failed = load.failed - failedBefore;
   table.push([name, failed, pager.notifications.length, firstAlerts().join(', ') || 'none']);
   const notified = pager.notifications.map((one) => one.alerts.map(({ labels }) => labels));
-  const pages = firstAlerts().filter((id, i) => i > 0 || id !== trouble.forewarning);
-  expect(pages.sort(), JSON.stringify({ notified, alerts })).toEqual(trouble.pages.toSorted());
+  expect(ownAlerts(trouble).sort(), JSON.stringify({ notified, alerts })).toEqual(trouble.pages.toSorted());
   if (isHarmless(trouble)) expect(failed, 'failed requests').toBe(0);
 });

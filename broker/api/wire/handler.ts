@@ -2,8 +2,11 @@
 
 import type { Failure } from '../../common/errors/failure.ts';
 import type { Caller, ConnectedPeer } from '../../identity/caller.ts';
+import type { KeyOperation } from '../../keys/key-self-test.ts';
 import type { Call } from '../../keyuse/idempotency/call.ts';
+import type { Cause } from '../../proto/causes.ts';
 import type { KeyUseMethod } from '../../proto/methods.ts';
+import type { Reason } from '../../proto/reasons.ts';
 
 /** An undecoded request, independent of its transport. */
 export interface IncomingRequest {
@@ -34,6 +37,26 @@ export type KeyUseHandlers = Readonly<Record<Exclude<KeyUseMethod, 'SignStream'>
     onFailure: (failure: Failure) => Failure,
   ) => Promise<Uint8Array>;
 };
+
+export interface EndedKeyUse<Begun> {
+  readonly workload: string;
+  /** Undefined on success. */
+  readonly reason: Reason | undefined;
+  readonly cause: Cause | undefined;
+  /** True if its caller has left, whatever the broker then answered. */
+  readonly isCancelled: boolean;
+  /** Undefined if the request did not ask for a token. */
+  readonly begun: Begun | undefined;
+  /** The time that its caller gave it, and the time that it took. */
+  readonly timeMs: number;
+  readonly elapsedMs: number;
+}
+
+/** `began` is called when a request first asks for a token, and `ended` then gets its result exactly once. */
+export interface KeyUseObserver<Begun = unknown> {
+  began(operation: KeyOperation | undefined): Begun;
+  ended(request: EndedKeyUse<Begun>): void;
+}
 
 /** The Attestation handlers. A connection without an identity can reach only GetChallenge and Attest. */
 export interface AttestationHandlers {

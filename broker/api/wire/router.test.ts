@@ -49,6 +49,7 @@ let handler: Handler;
 let closed: number[];
 let internal: [string, unknown][];
 let ended: [string, string | undefined][];
+let keyUses: object[];
 let isServing: boolean;
 let router: Router;
 
@@ -57,6 +58,7 @@ beforeEach(() => {
   closed = [];
   internal = [];
   ended = [];
+  keyUses = [];
   isServing = true;
   handler = async () => Buffer.from('done');
   const unary: Handler = (caller, call, payload) => handler(caller, call, payload);
@@ -79,6 +81,7 @@ beforeEach(() => {
     notServing: () =>
       isServing ? [] : ['the log cannot be written: /var/lib/x', 'sink ü is behind; 3 wait'],
     onEnd: ({ name }, reason) => ended.push([name, reason]),
+    keyUses: { began: (operation) => operation, ended: (use) => keyUses.push(use) },
   });
   router.opened(CONNECTION, callerOf());
 });
@@ -101,6 +104,27 @@ it('endWait hurries a call that waits for approval, and no other', async () => {
   router.endWait(waiting);
   router.endWait(working);
   expect(calls.map(({ isHurried }) => isHurried)).toEqual([true, false, false]);
+});
+
+it('reports each key use with its first work for a token and its cause, but no watch or wait for approvers', async () => {
+  handler = async (_caller, call) => {
+    for (const operation of ['first', 'second']) call.onTokenWork?.(operation);
+    throw new Failure('BUSY', 'no room', { because: 'token-overloaded' });
+  };
+  for (const name of ['Sign', 'SignStream', 'WatchKeys', 'GetStatus']) await ask(name).arrived;
+  handler = async (_caller, call) => {
+    call.waitsForApproval = true;
+    throw new Failure('DEADLINE_EXCEEDED', 'nobody approved');
+  };
+  await ask('Sign').arrived;
+  const use = {
+    workload: API,
+    begun: 'first',
+    reason: 'BUSY',
+    cause: 'token-overloaded',
+    isCancelled: false,
+  };
+  expect(keyUses).toMatchObject([use, use]);
 });
 
 it('serves reflection only to an authenticated caller', async () => {

@@ -8,6 +8,7 @@ import type { RequestTrace, Tracer } from '../../common/telemetry/traces/request
 import { type Caller, type ConnectedPeer, callerName } from '../../identity/caller.ts';
 import { ConnectionLeases } from '../../identity/credential/leases.ts';
 import { Call } from '../../keyuse/idempotency/call.ts';
+import { type Cause, causeOf } from '../../proto/causes.ts';
 import { type ListenerRole, type Method, methodByNumber } from '../../proto/methods.ts';
 import type { Reason } from '../../proto/reasons.ts';
 import { reflect } from '../../proto/reflection/reflection.ts';
@@ -24,6 +25,7 @@ import {
   type Handler,
   type IncomingRequest,
   type KeyUseHandlers,
+  type KeyUseObserver,
 } from './handler.ts';
 import { checkHealth } from './health.ts';
 import { Unreadable } from './messages.ts';
@@ -60,6 +62,7 @@ interface RouterOptions extends AuthenticationServices {
   readonly notServing: () => readonly string[];
   /** Called when a KeyUse request or stream message of an identified caller ends. */
   readonly onCallerEnd?: (identity: Caller['identity'], reason: Reason | undefined) => void;
+  readonly keyUses?: KeyUseObserver;
   /** Called when a request or stream message ends, except health checks. `reason` is undefined on success. */
   readonly onEnd?: (method: Method, reason: Reason | undefined, milliseconds: number) => void;
 }
@@ -104,6 +107,9 @@ interface OpenRequest {
   call: Call | undefined;
   /** Why the request failed. A stream message that fails is still sent as a successful reply. */
   reason: Reason | undefined;
+  cause: Cause | undefined;
+  /** What the observer of key uses returned when the request first asked for a token. */
+  work: unknown;
   isCancelled: boolean;
   /** Set while the response is throttled. Sends it immediately. */
   answerNow: (() => void) | undefined;
@@ -237,6 +243,8 @@ export class Router {
       isBegun: false,
       call: undefined,
       reason: undefined,
+      cause: undefined,
+      work: undefined,
       isCancelled: false,
       answerNow: undefined,
     };
@@ -245,7 +253,8 @@ export class Router {
       // The request was cancelled while queued.
       if (!this.#open.has(reply)) {
         this.#workloads.release(share, size, method);
-        this.#options.onEnd?.(method, 'CANCELLED', performance.now() - own.since);
+        own.reason = 'CANCELLED';
+        this.#report(own);
         return false;
       }
       this.#begin(own, authentication ?? this.#authenticate(connected, request, method));
@@ -310,6 +319,7 @@ export class Router {
   /** Returns the failure to send. */
   #noteFailure(own: OpenRequest, failure: Failure): Failure {
     own.reason = failure.reason;
+    own.cause = causeOf(failure);
     if (own.reason === 'INTERNAL') this.#options.onInternalError(own.method.path, failure.cause ?? failure);
     return this.#withLink(failure);
   }
@@ -317,7 +327,7 @@ export class Router {
   /** Reports the outcome, and sends the response at once or after its throttle delay. */
   #end(own: OpenRequest, answer: () => void): void {
     const { share, method, reply, reason } = own;
-    if (method.service !== 'Health') this.#options.onEnd?.(method, reason, performance.now() - own.since);
+    this.#report(own);
     if (method.service === 'KeyUse' && own.origin.identity) {
       this.#options.onCallerEnd?.(own.origin.identity, reason);
     }
@@ -336,6 +346,18 @@ export class Router {
       this.#send(own, answer);
     };
     own.answerNow = answerNow;
+  }
+
+  #report(own: OpenRequest): void {
+    const { id: workload, method, request, call, since, reason, cause, work: begun, isCancelled } = own;
+    if (method.service === 'Health') return;
+    const elapsedMs = performance.now() - since;
+    this.#options.onEnd?.(method, reason, elapsedMs);
+    if (method.service !== 'KeyUse' || method.isWatch) return;
+    // Approvers may have taken all its time.
+    if (begun === undefined && call?.waitsForApproval === true) return;
+    const timeMs = (call ?? request).deadline - since;
+    this.#options.keyUses?.ended({ workload, reason, cause, isCancelled, begun, timeMs, elapsedMs });
   }
 
   #send(own: OpenRequest, answer: () => void): void {
@@ -361,6 +383,10 @@ export class Router {
   #newCall(own: OpenRequest, deadline = own.request.deadline, traceparent?: string): Call {
     own.call = new Call(deadline, own.reply.trace?.ifSampled(traceparent));
     if (this.#isHurried) own.call.hurry();
+    if (own.method.service !== 'KeyUse') return own.call;
+    own.call.onTokenWork = (operation) => {
+      own.work ??= this.#options.keyUses?.began(operation);
+    };
     return own.call;
   }
 

@@ -23,10 +23,14 @@ export interface Alarm {
   readonly place?: string;
   /** It is an effect if each of these has an alarm. `causes.ts` has the explanations that need only the ID and `about`. */
   readonly follows?: readonly Suspect[];
+  /** It is also an effect of the first of these that has an alarm. */
+  readonly followsAny?: readonly Suspect[];
   /** The other member at which it happens, and which has its own alarm unless it is down. */
   readonly member?: string;
   /** For an alarm that lingers after its last sign: the monotonic time of that sign. */
   readonly seenAt?: number;
+  /** How long such signs go on after a repair. */
+  readonly settleMs?: number;
   /** The alarm that explains it. Only `withCauses` sets this. */
   readonly cause?: Pick<Alarm, 'id' | 'about'>;
 }

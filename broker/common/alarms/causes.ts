@@ -53,6 +53,14 @@ export const SUSPECTS = {
   tokenOut: (name: string): Suspect => ({ ids: [...TOKEN_BROKEN, ...TOKEN_DRAINED], name }),
   tokenSick: (name: string | undefined): Suspect => ({ ids: [...TOKEN_BROKEN, ...TOKEN_SICK], name }),
   replicaBroken: (token: string): Suspect => ({ ids: REPLICA_BROKEN, name: token }),
+  keyUnserved: (version: string): Suspect => ({
+    ids: ['key-unusable', 'key-lost', 'key-slow'],
+    name: version,
+  }),
+  auditStopped: { ids: ['log-unwritable', 'log-inconsistent'] },
+  stateUnusable: {
+    ids: ['cluster-grace-exceeded', 'cluster-replica-stale', 'cluster-not-synchronised', 'policy-superseded'],
+  },
   deviceGone: (serial: string): Suspect => ({ ids: ['device-gone'], name: serial }),
   memberDown: (origin: string): Suspect => ({ ids: [...MEMBER_ABSENT, ...MEMBER_DOWN], name: origin }),
   clockWrong: { ids: CLOCK_WRONG },
@@ -166,7 +174,9 @@ const EXPLANATIONS: Readonly<Partial<Record<AlarmId, Explanations>>> = {
   'restore-rotation-paused': sameSubject('restore-encryption-disabled'),
   'client-certificate-about-to-expire': sameSubject('client-certificate-expiring', 'renewal-stopped'),
   'renewal-stopped': anyOf('renewal-ca-missing'),
-  'workloads-refused': sameSubject('client-certificate-expired', 'renewal-expired'),
+  // An expired certificate explains no request that has got through, which the alarm with a `place` is about.
+  'workloads-refused': (effect) =>
+    effect.place === undefined ? sameSubject('client-certificate-expired', 'renewal-expired')(effect) : [],
 };
 
 function invalidCertificate(name: string): Suspect {
@@ -208,7 +218,12 @@ class OpenAlarms {
 
   #causeOf(effect: Alarm): Alarm | undefined {
     if (ALARM_KINDS[effect.id].isCompromise === true) return undefined;
-    const explanations = [effect.follows ?? [], ...(EXPLANATIONS[effect.id]?.(effect) ?? [])];
+    const alternatives = effect.followsAny?.map((suspect) => [suspect]) ?? [];
+    const explanations = [
+      effect.follows ?? [],
+      ...alternatives,
+      ...(EXPLANATIONS[effect.id]?.(effect) ?? []),
+    ];
     for (const suspects of explanations) {
       const causes = suspects.flatMap((suspect) => this.#find(suspect) ?? []);
       // A cause covers only what it explains, so every suspect must have an alarm.

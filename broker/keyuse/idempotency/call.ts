@@ -3,6 +3,7 @@
 import type { CancelSignal, OperationContext } from '../../../hsm-adapters/adapter.ts';
 import type { RequestContext } from '../../../policy/names/request-context.ts';
 import type { RequestTrace } from '../../common/telemetry/traces/request-trace.ts';
+import type { KeyOperation } from '../../keys/key-self-test.ts';
 import type { RetryState } from './retry-state.ts';
 
 /** The bounds of the margin that `Call.answerBy` leaves for a response to reach the caller. */
@@ -30,6 +31,8 @@ export class Call implements CancelSignal, OperationContext {
   toolIsDefault = false;
   /** The state of earlier tries, if the request has a `request_id`. */
   request: RetryState | undefined;
+  /** Called at each attempt on a token. Undefined stands for random bytes. */
+  onTokenWork: ((operation: KeyOperation | undefined) => void) | undefined;
   #isCancelled = false;
   #isHurried = false;
   #waits: Set<() => void> | undefined;

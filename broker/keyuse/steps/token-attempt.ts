@@ -131,6 +131,7 @@ export class TokenAttempt<T> {
     this.#trace = this.call.trace;
     const requested = keyOperationOf(use.permitted, work.input?.bytes);
     this.#requested = requested;
+    this.call.onTokenWork?.(requested);
     this.operation = requested && checksAs ? { ...requested, call: checksAs } : requested;
   }
 

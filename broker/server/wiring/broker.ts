@@ -1,6 +1,7 @@
 /** Assembles the broker. This folder and main.ts are the composition root, which alone depends on every module. */
 
 import { mkdir } from 'node:fs/promises';
+import { watchPauses } from '../../../hsm-adapters/processes/pauses.ts';
 import { hasPolicyAccess } from '../../../policy/decide/has-access.ts';
 import { KeyUse } from '../../api/workload/key-use.ts';
 import type { ApprovalService } from '../../approvals/approval-service.ts';
@@ -75,6 +76,7 @@ import { incidentAlarms } from './cluster-alarms.ts';
 import { type Core, createCore } from './core.ts';
 import { restoreMarks, storeUnreadAlarms } from './earlier-alarms.ts';
 import { EmergencyUses } from './emergency-uses.ts';
+import { watchFailingRequests } from './failing-requests.ts';
 import { openFeatures, type PartsOf } from './features.ts';
 import { FIRST_KEY_WAIT_MS, FirstLogKey } from './first-log-key.ts';
 import { openHistory } from './history.ts';
@@ -136,6 +138,7 @@ export async function openCore(
   // Tokens open after the log but also close after it, because one of them signs the last checkpoint.
   await using workers = new AsyncDisposableStack();
   await using opened = new AsyncDisposableStack();
+  opened.use(watchPauses());
   opened.defer(() => tls.close());
   const issuers = prepared?.issuers ?? (await IssuerReloader.open({ config, tls, log }));
   workers.defer(() => issuers.close());
@@ -533,6 +536,16 @@ async function startLogSigning(services: Services) {
   return { witnesses, firstLogKey, history };
 }
 
+/** The function returns false for a workload that is frozen or has no rule. */
+function accessCheck({ configuration, deciding }: Services): (spiffeId: string) => boolean {
+  const { policy, freezes, clock } = deciding;
+  return (spiffeId) => {
+    if (configuration.current.administrators.includes(spiffeId)) return true;
+    if (freezes.isFrozen('workload', spiffeId)) return false;
+    return hasPolicyAccess(policy.current, spiffeId, clock.now());
+  };
+}
+
 /** Opens attestation, and the records of client certificates and refused workloads. */
 async function openCallers(
   services: Services,
@@ -541,12 +554,8 @@ async function openCallers(
 ) {
   const { config, log, tls, issuers, opened, deciding, evidence, configuration, manifest, renewal } =
     services;
-  const { policy, freezes, clock } = deciding;
-  const hasAccess = (spiffeId: string): boolean => {
-    if (configuration.current.administrators.includes(spiffeId)) return true;
-    if (freezes.isFrozen('workload', spiffeId)) return false;
-    return hasPolicyAccess(policy.current, spiffeId, clock.now());
-  };
+  const { freezes } = deciding;
+  const hasAccess = accessCheck(services);
   const refusedWorkloads = new RefusedWorkloads({ hasAccess, freezes, now: () => performance.now() });
   tls.countLockedOutBy((authority) => refusedWorkloads.countLockedOutBy(authority));
   const attesting = opened.use(
@@ -604,6 +613,7 @@ async function assembleCore(
   const { freshness, witnesses } = started;
   let isClosing = false;
   let report: StatusReport | undefined;
+  const carried = await CarriedAlarms.open(config.state, log);
   const parts: BrokerComponents = {
     ...services.onTokens,
     ...services.features,
@@ -650,7 +660,12 @@ async function assembleCore(
         })),
     ),
     refusedHandshakes: services.refusedHandshakes,
-    carried: await CarriedAlarms.open(config.state, log),
+    carried,
+    failingRequests: watchFailingRequests(
+      { keys: services.onTokens.keys, freezes, carried },
+      accessCheck(services),
+      opened,
+    ),
     requests: new RequestCounter(),
     control,
     descriptors: watchDescriptors(tokens, log, opened),

@@ -3,6 +3,7 @@
 import type { Alarm } from '../../common/alarms/alarm.ts';
 import { aboutToExpireAlarms, underExpiredRoots } from '../status/client-certificate-alarms.ts';
 import { refusedWorkloadAlarms } from '../status/refused-workloads/alarm.ts';
+import { failingRequestAlarms } from './failing-requests.ts';
 import type { BrokerComponents } from './parts.ts';
 
 export function clientAlarms(parts: BrokerComponents): Alarm[] {
@@ -16,5 +17,6 @@ export function clientAlarms(parts: BrokerComponents): Alarm[] {
     ...underExpiredRoots(clientCertificates.alarms(), due, rootEnds),
     ...aboutToExpireAlarms(due, enforcement.clock.now()),
     ...refusedWorkloadAlarms(refusedWorkloads.lockedOut()),
+    ...failingRequestAlarms(parts),
   ];
 }

@@ -49,6 +49,7 @@ import type { CarriedAlarms } from '../status/carried-alarms.ts';
 import type { ClientCertificates } from '../status/client-certificates.ts';
 import type { DescriptorWatch } from '../status/descriptor-watch.ts';
 import type { RefusedHandshakes } from '../status/refused-handshakes.ts';
+import type { FailingRequests } from '../status/refused-workloads/failing-requests.ts';
 import type { RefusedWorkloads } from '../status/refused-workloads/refused-workloads.ts';
 import type { ServingSources } from '../status/serving.ts';
 import type { SlowDiskWatch } from '../status/slow-disk.ts';
@@ -140,6 +141,7 @@ export interface BrokerComponents extends KeysOnTokens {
   readonly versionSkew: VersionSkewMonitor | undefined;
   readonly refusedHandshakes: RefusedHandshakes;
   readonly refusedWorkloads: RefusedWorkloads;
+  readonly failingRequests: FailingRequests;
   readonly requests: RequestCounter;
   readonly control: BrokerControl | undefined;
   readonly descriptors: DescriptorWatch;

@@ -179,6 +179,7 @@ export function createRouter(
       metrics.took(`${service}.${name}`, milliseconds);
     },
     onCallerEnd: (identity, reason) => parts.refusedWorkloads.requestEnded(identity, reason),
+    keyUses: parts.failingRequests,
     onAuthenticated: (connection, spiffeId) => connections.attested(connection, spiffeId),
     isOutsideNetworks: (id, peer) => !audit.worksFrom(id, hostOfPeer(peer)),
     onOverQuota: (connection) => connections.reject(connection, 'too many refused requests'),

@@ -7,7 +7,7 @@ import type { Pager } from './pager.ts';
 export type Repair = () => unknown;
 
 export interface Trouble {
-  /** An alert that may rightly page before the trouble begins. */
+  /** An alert that may rightly page before the trouble's own. */
   readonly forewarning?: string;
   /** Causes the trouble, and returns its repair. */
   readonly cause: (deployment: Deployment, pager: Pager) => Repair | Promise<Repair>;

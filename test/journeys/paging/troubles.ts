@@ -15,6 +15,7 @@ import {
   inInstance,
   POLICY,
 } from './deployment.ts';
+import { signReceipt } from './load.ts';
 import type { Receiver } from './receivers.ts';
 import { type Repair, replace, type Trouble, together } from './trouble.ts';
 
@@ -49,6 +50,31 @@ function stopServers(select: (deployment: Deployment) => Deployment['postgres'][
 async function rotate(east: Member, key: string): Promise<Repair> {
   await east.run(`keys rotate ${key} --overlap 2s --reason yearly`);
   return () => east.run(`keys rotation roll-back ${key} --reason stuck`);
+}
+
+/** Each call stays below the limit for a slow token, but both together serve only about 13 requests a second. */
+function crowdedHsms(callsAtOnce: number): Trouble {
+  return {
+    pages: ['workloads-refused'],
+    // The shortened rule waits no longer than the broker does.
+    forewarning: 'LastmileOverloaded',
+    async cause(deployment) {
+      const { west } = deployment;
+      const client = await deployment.connect(west, 'orders');
+      // The light load waits for each answer, so it would only slow down. These requests do not wait.
+      const sending = setInterval(() => void signReceipt(client).catch(() => undefined), 25);
+      for (const token of ['a', 'b'] as const) {
+        const module = deployment.module(west, token);
+        module.capacity = callsAtOnce;
+        module.delay('C_Sign', 150 * callsAtOnce);
+      }
+      return async () => {
+        clearInterval(sending);
+        deployment.healModules();
+        await client[Symbol.asyncDispose]();
+      };
+    },
+  };
 }
 
 const DATABASE_DOWN: Trouble = {
@@ -105,6 +131,8 @@ export const TROUBLES: Readonly<Record<string, Trouble>> = {
       for (const token of ['a', 'b'] as const) refuseSigning(deployment.module(deployment.west, token));
     }),
   },
+  'All HSMs crowded, one call at a time': crowdedHsms(1),
+  'All HSMs crowded, two calls at a time': crowdedHsms(2),
   'One algorithm refused': {
     pages: ['token-marked'],
     cause: inModules((deployment) => {

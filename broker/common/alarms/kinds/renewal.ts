@@ -44,8 +44,8 @@ export const RENEWAL_ALARMS = {
     severity: 'critical',
     about: 'SPIFFE IDs, at most 16',
     cause:
-      'Workloads that this broker recently served are refused at the TLS handshake or the login, and none of their requests gets through.',
-    ends: 'They are served again, are frozen or lose their rules, or the refusals stop. A restart forgets them.',
+      'Workloads that this broker recently served are refused at the TLS handshake or the login, or the broker or its tokens fail most requests of the usual callers.',
+    ends: 'They are served again, are frozen or lose their rules, or the refusals stop. A restart forgets who is locked out.',
     hasOwnSteps: true,
   },
 } as const satisfies AlarmKinds;

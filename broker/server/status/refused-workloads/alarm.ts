@@ -7,7 +7,7 @@ import { lastmileLine } from '../../../common/command-hint.ts';
 import type { LockedOut } from './refused-workloads.ts';
 import type { Fault, RefusedAttempt } from './served-workload.ts';
 
-const MAX_ABOUT = 16;
+export const MAX_ABOUT = 16;
 const MAX_NAMED = 3;
 
 const REASONS: Readonly<Partial<Record<Fault, string>>> = {
@@ -29,13 +29,17 @@ export function refusedWorkloadAlarms(lockedOut: readonly LockedOut[]): Alarm[] 
   const ids = groups.flat().map(({ workload }) => workload.spiffeId.id);
   const who =
     ids.length === 1 ? '1 recently served workload is' : `${ids.length} recently served workloads are`;
-  const rest = ids.length > MAX_NAMED ? ` and ${ids.length - MAX_NAMED} more` : '';
   const share = groups.length > 1 ? `for ${commonest.length} of them, ` : '';
-  const summary = `${who} locked out (${ids.slice(0, MAX_NAMED).join(', ')}${rest}): ${share}${reasonOf(first.series.latest)}`;
+  const summary = `${who} locked out (${named(ids)}): ${share}${reasonOf(first.series.latest)}`;
   const about = ids.slice(0, MAX_ABOUT);
   const facts = { about, summary, remedy: remedyOf(ids), follows: suspectsOf(first) };
   const seenAt = Math.max(...lockedOut.map(({ series }) => series.latestAt));
   return [{ ...alarm('workloads-refused', facts), seenAt }];
+}
+
+export function named(ids: readonly string[]): string {
+  const rest = ids.length > MAX_NAMED ? ` and ${ids.length - MAX_NAMED} more` : '';
+  return `${ids.slice(0, MAX_NAMED).join(', ')}${rest}`;
 }
 
 function reasonOf({ fault, outage }: RefusedAttempt): string {

@@ -12,8 +12,13 @@ const MIN_DURATION_MS = 10_000;
 /** A series ends after a pause of this many times its longest one, because clients back off and jobs run rarely. */
 const PAUSE_FACTOR = 2.5;
 const MIN_PAUSE_MS = 45_000;
-const MAX_PAUSE_MS = 3_600_000;
+export const MAX_PAUSE_MS = 3_600_000;
 const MAX_KEYS = 16;
+
+/** Returns how long a trouble outlasts its last sign, given the longest pause between its signs. */
+export function lingerMs(longestPauseMs: number): number {
+  return Math.min(MAX_PAUSE_MS, Math.max(MIN_PAUSE_MS, longestPauseMs * PAUSE_FACTOR));
+}
 
 export type Fault = Refusal | ChainFault | ProviderOutage['fault'];
 
@@ -51,8 +56,7 @@ export class RefusalSeries {
 
   isLasting(now: number): boolean {
     if (this.#count < MIN_REFUSALS || this.latestAt - this.since < MIN_DURATION_MS) return false;
-    const pauseMs = Math.max(MIN_PAUSE_MS, this.#longestPauseMs * PAUSE_FACTOR);
-    return now - this.latestAt < pauseMs && !this.isOver(now);
+    return now - this.latestAt < lingerMs(this.#longestPauseMs);
   }
 
   /** True if another refusal would begin a new series. */
