@@ -22,7 +22,7 @@ export interface Round {
   readonly isAllSlow: boolean;
 }
 
-export interface Verdict {
+interface Verdict {
   /** From 0 to 1. */
   readonly failedShare: number;
   /** The last failure of its commonest sort. */
