@@ -72,6 +72,15 @@ export type Probe =
   | { readonly outcome: 'not-tls'; readonly error: Error }
   | { readonly outcome: 'unreachable'; readonly error: Error };
 
+/** OpenSSL's texts for these name no cause, and Node adds advice about the system's CAs, which clients do not use. */
+const MISSING_ISSUER_ERRORS: ReadonlySet<string> = new Set([
+  'UNABLE_TO_GET_ISSUER_CERT',
+  'UNABLE_TO_GET_ISSUER_CERT_LOCALLY',
+  'UNABLE_TO_VERIFY_LEAF_SIGNATURE',
+]);
+const MISSING_ISSUER =
+  "the server's chain lacks an intermediate certificate, or the trust bundle lacks its root";
+
 const SERVER_CHAIN_ERRORS: ReadonlySet<string> = new Set([
   'CERT_HAS_EXPIRED',
   'CERT_NOT_YET_VALID',
@@ -81,9 +90,7 @@ const SERVER_CHAIN_ERRORS: ReadonlySet<string> = new Set([
   'INVALID_CA',
   'INVALID_PURPOSE',
   'SELF_SIGNED_CERT_IN_CHAIN',
-  'UNABLE_TO_GET_ISSUER_CERT',
-  'UNABLE_TO_GET_ISSUER_CERT_LOCALLY',
-  'UNABLE_TO_VERIFY_LEAF_SIGNATURE',
+  ...MISSING_ISSUER_ERRORS,
 ]);
 
 /**
@@ -164,6 +171,10 @@ function fingerprint(svid: Svid): string {
   return svid.chain[0]!.fingerprint256.replaceAll(':', '').toLowerCase();
 }
 
+function distrustText({ code = '', message }: NodeJS.ErrnoException): string {
+  return MISSING_ISSUER_ERRORS.has(code) ? MISSING_ISSUER : message;
+}
+
 export function probeToError(
   result: Exclude<Probe, { outcome: 'accepted' }>,
   target: string,
@@ -184,7 +195,7 @@ export function probeToError(
     case 'not-the-broker':
       return new LastmileError(
         'BROKER_UNTRUSTED',
-        `refused to connect to ${target}: ${result.error.message}`,
+        `refused to connect to ${target}: ${distrustText(result.error)}`,
         {
           code: 'UNAUTHENTICATED',
           performed: 'no',
