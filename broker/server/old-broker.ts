@@ -145,6 +145,7 @@ async function untilHolding(peer: Peer, core: Core, checkPins: () => void): Prom
     throw new Error(
       `it cannot use all the tokens and keys that work now: ${losses.slice(0, 5).join('; ')}${losses.length > 5 ? `; and ${losses.length - 5} more` : ''}`,
     );
+  await requireSvidApplied(core);
   await requireDiskSpace(core);
   await shortenTail(core.audit);
   for (const until = performance.now() + CHANGE_MS; core.audit.settledSize === undefined; await pause(5))
@@ -175,6 +176,14 @@ async function awaitReply(peer: Peer, name: 'holding' | 'serving'): Promise<void
   throw new Error(
     answer === 'late' ? `it was not ${name} within ${TAKE_OVER_MS / 1000} s, and was killed` : why,
   );
+}
+
+/** The new broker presents whatever its source has, as at any start. */
+async function requireSvidApplied({ tls }: Core): Promise<void> {
+  await tls.poll();
+  if (tls.svidRefusal !== '') {
+    throw new Error(`it would present a certificate that this broker rejected: ${tls.svidRefusal}`);
+  }
 }
 
 /** A running broker recovers from a full disk, but a starting one may fail to open the state and the log. */

@@ -1,5 +1,7 @@
 /** Detects certificates that are close to expiry and paces the warnings about them. */
 
+import type { X509Certificate } from 'node:crypto';
+
 export interface Lifetime {
   /** Milliseconds since the epoch. */
   readonly notBefore: number;
@@ -28,6 +30,10 @@ export function validityStage({ notBefore, notAfter }: Lifetime, now: number): L
   if (!(now <= notAfter)) return 'ended';
   if (now < notBefore) return 'not-yet';
   return notAfter - now <= (notAfter - notBefore) / 3 ? 'ending' : 'good';
+}
+
+export function isValidAt({ validFromDate, validToDate }: X509Certificate, now: number): boolean {
+  return validFromDate.getTime() <= now && now <= validToDate.getTime();
 }
 
 /**

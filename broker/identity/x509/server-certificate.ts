@@ -4,6 +4,10 @@ import { createPrivateKey, type KeyObject, X509Certificate } from 'node:crypto';
 import { createSecureContext } from 'node:tls';
 import { alternativeNamesOf } from '../../common/text/alternative-names.ts';
 import { pemCertificates, unusedSuffix } from '../../common/text/pem.ts';
+import { IdentityError } from '../identity.ts';
+import { isValidAt } from './lifetime.ts';
+import type { TrustBundle } from './trust-bundle.ts';
+import { verifyServerChain } from './x509-svid.ts';
 
 /** The certificate and key are unusable. The message is written for the operator. */
 export class ServerCertificateError extends Error {
@@ -65,6 +69,38 @@ export function readServerCertificate(certificate: string, key: string): ServerC
     notAfter: end(soonest),
     uri: uris.length === 1 ? uris[0]?.slice('URI:'.length) : undefined,
   };
+}
+
+/** Returns why a client that trusts this bundle would reject the chain, or undefined if it would not. */
+export function chainFault(
+  { chain }: ServerCertificate,
+  { trustDomain, roots }: TrustBundle,
+  now: number,
+): IdentityError | undefined {
+  // OpenSSL completes a chain with the intermediates of a bundle, but ends it only at a self-signed root.
+  const path = pathOfLeaf([...chain, ...roots], now).map(({ raw }) => raw);
+  try {
+    verifyServerChain(path, { trustDomain, roots: roots.filter(isSelfSigned) }, now);
+    return undefined;
+  } catch (error) {
+    if (!(error instanceof IdentityError)) throw error;
+    return error;
+  }
+}
+
+/** Returns the first certificate and its issuers below the root. Like a TLS client, it accepts them in any order. */
+export function pathOfLeaf(certificates: readonly X509Certificate[], now: number): X509Certificate[] {
+  const path = new Set(certificates.slice(0, 1));
+  for (const certificate of path) {
+    const issuers = certificates.filter((one) => certificate.checkIssued(one) && !isSelfSigned(one));
+    const issuer = issuers.find((one) => isValidAt(one, now)) ?? issuers[0];
+    if (issuer !== undefined) path.add(issuer);
+  }
+  return [...path];
+}
+
+function isSelfSigned(certificate: X509Certificate): boolean {
+  return certificate.checkIssued(certificate);
 }
 
 function privateKey(pem: string): KeyObject {

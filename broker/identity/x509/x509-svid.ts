@@ -15,6 +15,7 @@ export const MAX_CHAIN = 5;
 const SERVER_AUTH = '1.3.6.1.5.5.7.3.1';
 const CLIENT_AUTH = '1.3.6.1.5.5.7.3.2';
 const ANY_EXTENDED_KEY_USAGE = '2.5.29.37.0';
+const PURPOSES = { clients: CLIENT_AUTH, servers: SERVER_AUTH } as const;
 
 /**
  * Validates an X.509-SVID by SPIFFE's rules (X509-SVID.md, sections 2 to 5) and by path validation (RFC 5280, section
@@ -50,26 +51,58 @@ export function verifyX509Svid(
       `SPIFFE ID is not of the trust domain ${served.join(' or ')}`,
     );
   }
-  const anchors = withLimitedCas(bundle);
+  return onAnyPath(leaf, chain.slice(1), withLimitedCas(bundle), (path, root) => {
+    checkAuthorities(path, 'clients');
+    const validity = checkValidity(path, now);
+    const lineage = lineageOf(path, path.slice(1).map(keyDigest), isOwnKey);
+    const facts = { ...validity, ...(lineage && { lineage }) };
+    return identity(leaf, spiffeId, path, {
+      ...facts,
+      ...checkLimitedCas(path, { leaf, root }, spiffeId, bundle),
+    });
+  });
+}
+
+/**
+ * Validates the path of a chain that the broker presents. It asks of the leaf only what a TLS client does.
+ * @throws IdentityError
+ */
+export function verifyServerChain(
+  [der = new Uint8Array(), ...above]: readonly Uint8Array[],
+  bundle: TrustBundle,
+  now: number,
+): void {
+  const leaf = parseCertificate(der);
+  if (leaf.isCa) throw invalid('an authority certificate cannot identify a server');
+  if (leaf.keyUsage?.bits.has('digitalSignature') === false) {
+    throw invalid('key usage lacks digitalSignature');
+  }
+  if (leaf.extendedKeyUsage?.includes(SERVER_AUTH) === false) {
+    throw invalid('extended key usage lacks serverAuth');
+  }
+  onAnyPath(leaf, above, bundle, (path) => {
+    checkAuthorities(path, 'servers');
+    checkValidity(path, now);
+  });
+}
+
+/** Authorities may share a name and key but differ in dates or constraints. One path that passes `check` is enough. */
+function onAnyPath<T>(
+  leaf: ParsedCertificate,
+  above: readonly Uint8Array[],
+  anchors: TrustBundle,
+  check: (path: readonly ParsedCertificate[], root: X509Certificate) => T,
+): T {
   let refusal: IdentityError | undefined;
-  // Authorities may share a name and key but differ in dates or constraints. One valid path is enough.
-  for (const { below, root } of pathsOf(leaf, chain.slice(1), anchors)) {
+  for (const { below, root } of pathsOf(leaf, above, anchors)) {
     try {
-      const path = [...below, parsedRoot(root)];
-      checkAuthorities(path);
-      const validity = checkValidity(path, now);
-      const lineage = lineageOf(path, path.slice(1).map(keyDigest), isOwnKey);
-      const facts = { ...validity, ...(lineage && { lineage }) };
-      return identity(leaf, spiffeId, path, {
-        ...facts,
-        ...checkLimitedCas(path, { leaf, root }, spiffeId, bundle),
-      });
+      return check([...below, parsedRoot(root)], root);
     } catch (error) {
       if (!(error instanceof IdentityError)) throw error;
       refusal ??= error;
     }
   }
-  throw refusal ?? noPathError(leaf, chain.slice(1), anchors);
+  throw refusal ?? noPathError(leaf, above, anchors);
 }
 
 /**
@@ -91,7 +124,7 @@ export function traceChain(
   );
   if (found === undefined) return undefined;
   const path = [...found.below, parsedRoot(found.root)];
-  checkAuthorities(path);
+  checkAuthorities(path, 'clients');
   checkLimitedCas(path, { leaf, root: found.root }, spiffeId, bundle);
   return { spiffeId, path };
 }
@@ -311,7 +344,7 @@ function* pathsOf(
   }
 }
 
-function checkAuthorities(path: readonly ParsedCertificate[]): void {
+function checkAuthorities(path: readonly ParsedCertificate[], purpose: keyof typeof PURPOSES): void {
   let below = 0;
   for (let i = 1; i < path.length; i++) {
     const authority = path[i]!;
@@ -323,8 +356,14 @@ function checkAuthorities(path: readonly ParsedCertificate[]): void {
     }
     if (!isRoot) checkSigningSvid(authority);
     const usages = authority.extendedKeyUsage;
-    if (usages !== undefined && !usages.includes(CLIENT_AUTH) && !usages.includes(ANY_EXTENDED_KEY_USAGE)) {
-      throw untrusted('an authority of the chain may not vouch for clients', { rule: 'extended-key-usage' });
+    if (
+      usages !== undefined &&
+      !usages.includes(PURPOSES[purpose]) &&
+      !usages.includes(ANY_EXTENDED_KEY_USAGE)
+    ) {
+      throw untrusted(`an authority of the chain may not vouch for ${purpose}`, {
+        rule: 'extended-key-usage',
+      });
     }
     if (authority.pathLength !== undefined && below > authority.pathLength) {
       throw untrusted('chain is longer than an authority allows', { rule: 'path-length' });

@@ -2,7 +2,7 @@
 
 import type { AgentCache } from '../../identity/bundles/workload-api/parent/agent-cache.ts';
 import type { ServerCertificate } from '../../identity/x509/server-certificate.ts';
-import { NotTaken } from './reloadable-file-set.ts';
+import { type Hold, NotTaken } from './reloadable-file-set.ts';
 import { readReplacementCertificate } from './replacement-certificate.ts';
 
 export class OwnSvid {
@@ -26,12 +26,20 @@ export class OwnSvid {
       );
   }
 
+  /** Continues with the certificate of the source that this one replaces, until `poll` takes the agent's. */
+  inherit({ value }: { readonly value: ServerCertificate }): void {
+    this.value = value;
+  }
+
   /** Returns true if it switched to a new, valid SVID. Rechecks a rejected one, which may have become valid. */
-  poll(now: number): boolean {
+  poll(now: number, hold: Hold<ServerCertificate>): boolean {
     this.refusal = '';
     if (this.#cache.svid?.certificate === this.value.certificate) return false;
     try {
-      this.value = this.#read(this.value, now);
+      const next = this.#read(this.value, now);
+      const why = hold(this.value, next);
+      if (why !== undefined) throw new NotTaken(`workload_api: ${why}`);
+      this.value = next;
     } catch (error) {
       if (!(error instanceof NotTaken)) throw error;
       this.refusal = error.message;

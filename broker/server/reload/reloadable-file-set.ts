@@ -34,6 +34,9 @@ interface FileSetOptions<T> {
 /** `put-back`: rejected files were restored to the active content. `kept`: no change, or a repeated rejection. */
 export type Outcome = 'kept' | 'taken' | 'refused' | 'put-back';
 
+/** Returns why the active value must stay although the next one is valid, or undefined. */
+export type Hold<T> = (active: T, next: T) => string | undefined;
+
 interface Contents<T> {
   readonly value: T;
   readonly sha256: readonly string[];
@@ -75,8 +78,13 @@ export class ReloadableFileSet<T> {
     return this.#active.sha256;
   }
 
-  /** Offer rejected files again later, because the cause may have been the time or a file mode. */
-  offer(files: ReadonlyMap<string, FileContent>): Outcome {
+  /** Continues with the value of the source that this one replaces, until `offer` takes the files. */
+  inherit({ value, sha256 = [] }: { readonly value: T; readonly sha256?: readonly string[] }): void {
+    this.#active = { value, sha256, alarms: [] };
+  }
+
+  /** Offer rejected files again later, because the cause may have been the time, a file mode or `hold`. */
+  offer(files: ReadonlyMap<string, FileContent>, hold?: Hold<T>): Outcome {
     if (this.#digests(files).every((digest, i) => digest === this.#active.sha256[i])) {
       const wasRefused = this.#refusal !== '';
       this.#refusal = '';
@@ -84,7 +92,10 @@ export class ReloadableFileSet<T> {
       return wasRefused ? 'put-back' : 'kept';
     }
     try {
-      this.#active = this.#read(files, this.#active.value);
+      const next = this.#read(files, this.value);
+      const why = hold?.(this.value, next.value);
+      if (why !== undefined) throw new NotTaken(`${this.places[0].path}: ${why}`);
+      this.#active = next;
     } catch (error) {
       if (!(error instanceof NotTaken)) throw error;
       this.#refusal = error.message;

@@ -318,10 +318,7 @@ describe('the trust bundle', () => {
 describe('expiry warnings', () => {
   test('warns in the last third of the lifetime and after expiry, with few log lines', async () => {
     // The broker's certificate is valid for two hours, one of which has passed.
-    await put(
-      'bundle.pem',
-      (await createTestPki({ trustDomain: 'example.org', notAfter: new Date(now + 90 * HOUR) })).rootPem,
-    );
+    await put('bundle.pem', await old.rootUntil(new Date(now + 90 * HOUR)));
     await open();
     const look = async (minutes: number): Promise<string[]> => {
       now += minutes * 60_000;

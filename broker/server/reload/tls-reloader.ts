@@ -13,7 +13,8 @@ import { authoritiesOf } from '../../identity/bundles/bundle-rollback.ts';
 import { Fetcher } from '../../identity/bundles/fetcher/parent/fetcher.ts';
 import type { JwtAuthority, SpiffeBundle } from '../../identity/bundles/spiffe-bundle.ts';
 import type { RenewalMaterial } from '../../identity/x509/client-trust.ts';
-import type { ServerCertificate } from '../../identity/x509/server-certificate.ts';
+import { validityStage } from '../../identity/x509/lifetime.ts';
+import { chainFault, type ServerCertificate } from '../../identity/x509/server-certificate.ts';
 import type { KeyCatalog } from '../../keys/key-catalog.ts';
 import { type RenewalAnchors, renewalAnchors } from '../../keyuse/renewal/renewal-ca.ts';
 import type { LastmileConfig } from '../config/config.ts';
@@ -27,11 +28,24 @@ import {
   expiryAlarm,
   rootExpiries,
 } from './expiry.ts';
+import { holdReason } from './held-svid.ts';
 import { sharedKeyAlarms } from './people-ca.ts';
-import { MAX_FILE_BYTES, NotTaken, type Outcome, type ReloadableFileSet } from './reloadable-file-set.ts';
+import {
+  type Hold,
+  MAX_FILE_BYTES,
+  NotTaken,
+  type Outcome,
+  type ReloadableFileSet,
+} from './reloadable-file-set.ts';
 import { formatValidityTime } from './replacement-certificate.ts';
-import { openTlsSources, type TlsSources } from './tls-sources.ts';
-import { emptyBundleAlarm, failingSourceAlarm, rejectedFileAlarm, skippedAlarm } from './trust-alarms.ts';
+import { holdsSvid, inheritHeldSvids, openTlsSources, type TlsSources } from './tls-sources.ts';
+import {
+  emptyBundleAlarm,
+  failingSourceAlarm,
+  rejectedFileAlarm,
+  skippedAlarm,
+  unverifiedChainAlarm,
+} from './trust-alarms.ts';
 import type { TrustContext, TrustSources } from './trust-sources.ts';
 
 const MAX_RENEWING_CONNECTION_AGE_MS = 3_600_000;
@@ -88,6 +102,7 @@ export class TlsReloader {
   /** The renewal CA's anchors and workloads as of that notification. `bundleSha256` omits them, as they are no file. */
   #renewalState: unknown;
   #loggedProblems: readonly string[] = [];
+  #loggedChainFault: string | undefined;
   #followed: Promise<unknown> = Promise.resolve();
   readonly #followers = new Set<TlsFollower>();
   readonly #counters = new Set<(authority: string) => number>();
@@ -100,7 +115,7 @@ export class TlsReloader {
     this.#expiryLogger = new ExpiryLogger(log);
     this.fetcher = new Fetcher(configuredUsers(config.isolation).fetcher, log);
     this.record = new TrustBundleAuditor(() => this.#sources.trust, log);
-    this.#context = { fetch: this.fetcher.fetch, now, log, changed: () => this.#apply([]) };
+    this.#context = { fetch: this.fetcher.fetch, now, log, changed: () => this.#sourceChanged() };
   }
 
   #watcher(): WatchedFiles {
@@ -246,6 +261,17 @@ export class TlsReloader {
     return own.value;
   }
 
+  /** Why the broker does not present the X.509-SVID that its source now has, or empty if it does. */
+  get svidRefusal(): string {
+    return (this.#sources.broker ?? this.#sources.svid)?.refusal ?? '';
+  }
+
+  /** Reads the bundle from its source, so that a certificate and its root can arrive in the same check. */
+  readonly #holdSvid: Hold<ServerCertificate> = (present, next) => {
+    const { trust, config } = this.#sources;
+    return holdReason(present, next, trust.bundleOf(config.trustDomain), this.#now());
+  };
+
   /** The certificates that the broker presents, leaf first. */
   get chain(): readonly X509Certificate[] {
     return this.#own.chain;
@@ -309,6 +335,7 @@ export class TlsReloader {
       undo: () => next.trust.close(before.trust),
       commit: () => {
         this.#sources = next;
+        inheritHeldSvids(next, before, this.#holdSvid);
         const closed = before.trust.close(next.trust);
         this.#watched.close();
         this.#watched = this.#watcher();
@@ -377,6 +404,20 @@ export class TlsReloader {
     ];
   }
 
+  /** Reports a presented chain that does not verify against the bundle. The broker stays ready, as clients may trust more. */
+  chainAlarms(): readonly Alarm[] {
+    const { broker, svid, isOffline } = this.#sources;
+    const own = (broker ?? svid)?.value;
+    if (own === undefined) return [];
+    if (isOffline && this.#active[0]?.isFile !== true) return [];
+    const now = this.#now();
+    // `expiryAlarm` reports these.
+    if (['not-yet', 'ended'].includes(validityStage(own, now))) return [];
+    const fault = chainFault(own, this.bundle, now);
+    const key = broker?.places[0].key ?? 'workload_api';
+    return fault === undefined ? [] : [unverifiedChainAlarm(key, this.bundle.trustDomain, fault)];
+  }
+
   /** Lists the certificates and roots whose expiry would affect clients. */
   expiries(): readonly CertificateExpiry[] {
     const { broker, svid, pages, publication, people, trust } = this.#sources;
@@ -419,10 +460,32 @@ export class TlsReloader {
       if (file === 'taken' || ca === 'taken') void domain.endpoint?.refresh();
     }
     if (people) this.#reloadFileSet(people, files, lines, ({ roots }) => ({ roots: roots.length }));
-    for (const taken of [broker, pages, publication])
-      if (taken !== undefined)
-        this.#reloadFileSet(taken, files, lines, ({ notAfter }) => ({ ends: formatValidityTime(notAfter) }));
+    for (const taken of [broker, pages, publication].filter((one) => one !== undefined)) {
+      this.#reloadCertificate(taken, files, lines);
+    }
     this.#apply(lines);
+  }
+
+  #reloadCertificate(
+    taken: ReloadableFileSet<ServerCertificate>,
+    files: ReadonlyMap<string, FileContent>,
+    lines: (() => void)[],
+  ): void {
+    const hold = holdsSvid(taken, this.#sources) ? this.#holdSvid : undefined;
+    this.#reloadFileSet(
+      taken,
+      files,
+      lines,
+      ({ notAfter }) => ({ ends: formatValidityTime(notAfter) }),
+      hold,
+    );
+  }
+
+  /** Called when an endpoint or the Workload API may have delivered an update. */
+  #sourceChanged(): void {
+    this.#apply([]);
+    // The update may have the root that a held certificate file needs.
+    if (this.#isOpen && this.#sources.broker?.refusal) void this.poll();
   }
 
   /** Notifies followers in the same event-loop turn, and logs `lines` once they have applied the change. */
@@ -443,21 +506,32 @@ export class TlsReloader {
       const fields = { key: source.key, trustDomain, sha256, authorities: authoritiesOf(bundle).join(' ') };
       lines.push(() => this.#log('info', 'a trust bundle was applied', fields));
     }
-    if (svid?.poll(this.#now()) === true)
+    if (svid?.poll(this.#now(), this.#holdSvid) === true) {
       lines.push(() =>
         this.#log('info', 'an X.509-SVID was applied', { ends: formatValidityTime(svid.value.notAfter) }),
       );
-    const problems = this.problems();
-    for (const why of problems)
-      if (!this.#loggedProblems.includes(why))
-        this.#log('warn', 'a source of bundles or of the X.509-SVID fails', { why });
-    this.#loggedProblems = problems;
+    }
+    this.#logNewProblems();
     if (lines.length === 0 && !areSourcesNew && !isRenewalNew) return;
     this.#followed = Promise.all([...this.#followers].map((follower) => follower({ isBundleNew })));
     // Log only after the followers finish, because a reader of the log may connect immediately.
     void this.#followed.then(() => {
       for (const line of lines) line();
     });
+  }
+
+  #logNewProblems(): void {
+    const problems = this.problems();
+    for (const why of problems)
+      if (!this.#loggedProblems.includes(why))
+        this.#log('warn', 'a source of bundles or of the X.509-SVID fails', { why });
+    this.#loggedProblems = problems;
+    // An operator whose client rejects the chain cannot run `status`.
+    const why = this.chainAlarms()[0]?.summary;
+    if (why !== undefined && why !== this.#loggedChainFault) {
+      this.#log('error', "the broker's certificate does not verify against the trust bundle", { why });
+    }
+    this.#loggedChainFault = why;
   }
 
   /** Returns true if it has changed. */
@@ -483,8 +557,9 @@ export class TlsReloader {
     files: ReadonlyMap<string, FileContent>,
     lines: (() => void)[],
     facts: (value: T) => Record<string, string | number>,
+    hold?: Hold<T>,
   ): Outcome {
-    const outcome = taken.offer(files);
+    const outcome = taken.offer(files, hold);
     const [{ key, path }] = taken.places;
     const fields = { key, file: path };
     if (outcome === 'taken') {

@@ -6,7 +6,7 @@ import type { TrustBundle } from '../../identity/x509/trust-bundle.ts';
 import type { LastmileConfig } from '../config/config.ts';
 import { OwnSvid } from './own-svid.ts';
 import { openPeopleCa } from './people-ca.ts';
-import { ReloadableFileSet, readFiles } from './reloadable-file-set.ts';
+import { type Hold, ReloadableFileSet, readFiles } from './reloadable-file-set.ts';
 import { readReplacementCertificate } from './replacement-certificate.ts';
 import { type TrustContext, TrustSources } from './trust-sources.ts';
 
@@ -20,6 +20,24 @@ export interface TlsSources {
   readonly svid: OwnSvid | undefined;
   readonly pages: ReloadableFileSet<ServerCertificate> | undefined;
   readonly publication: ReloadableFileSet<ServerCertificate> | undefined;
+}
+
+/** True if the files hold the broker's X.509-SVID. The pages and the publication listener may share them. */
+export function holdsSvid({ places }: ReloadableFileSet<ServerCertificate>, { broker }: TlsSources): boolean {
+  return places[0].path === broker?.places[0].path;
+}
+
+/** Makes each new source of the broker's X.509-SVID start with the one presented so far, if `hold` says so. */
+export function inheritHeldSvids(next: TlsSources, before: TlsSources, hold: Hold<ServerCertificate>): void {
+  const shared = (files: TlsSources['pages']) => (files && holdsSvid(files, next) ? files : undefined);
+  for (const [source, replaced] of [
+    [next.broker ?? next.svid, before.broker ?? before.svid],
+    [shared(next.pages), before.pages],
+    [shared(next.publication), before.publication],
+  ] as const) {
+    if (source === undefined || replaced === undefined) continue;
+    if (hold(replaced.value, source.value) !== undefined) source.inherit(replaced);
+  }
 }
 
 /** Reuses the unchanged sources in `before`. @throws NotTaken, after closing any sources that it opened */

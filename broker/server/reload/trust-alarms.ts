@@ -1,8 +1,10 @@
 /** Builds the alarms about certificate files, trust bundles and issuers' keys. Each `key` is one of lastmile.yaml. */
 
 import { type Alarm, alarm } from '../../common/alarms/alarm.ts';
+import { SUSPECTS } from '../../common/alarms/causes.ts';
 import type { Step } from '../../common/alarms/remedy.ts';
 import { lastmileLine } from '../../common/command-hint.ts';
+import type { IdentityError } from '../../identity/identity.ts';
 import type { JwksCache } from '../../identity/oidc/jwks-cache.ts';
 
 const RELOAD: Step = { command: lastmileLine`config reload` };
@@ -14,6 +16,20 @@ export function rejectedFileAlarm(key: string, refusal: string): Alarm {
     about: [key],
     summary: `${key}: the file was rejected, and the previous version stays active: ${refusal}`,
     remedy: [{ page: REPLACE_FILE, note: 'install a valid file, or put the previous one back' }, RELOAD],
+  });
+}
+
+export function unverifiedChainAlarm(key: string, trustDomain: string, fault: IdentityError): Alarm {
+  const isAboutDates = fault.reason === 'SVID_EXPIRED' || fault.reason === 'SVID_NOT_YET_VALID';
+  return alarm('broker-certificate-invalid', {
+    summary: `${key}: clients that use the trust bundle of ${trustDomain} reject the broker's certificate: ${fault.message}`,
+    remedy: [
+      {
+        page: REPLACE_FILE,
+        note: 'install the certificate with its intermediates, or add its root to the bundle',
+      },
+    ],
+    follows: [isAboutDates ? SUSPECTS.rootInvalid : SUSPECTS.bundleEmpty(trustDomain)],
   });
 }
 

@@ -4,7 +4,8 @@ import type { X509Certificate } from 'node:crypto';
 import { alarm } from '../../common/alarms/alarm.ts';
 import type { Step } from '../../common/alarms/remedy.ts';
 import { lastmileLine } from '../../common/command-hint.ts';
-import { validityStage } from '../../identity/x509/lifetime.ts';
+import { isValidAt } from '../../identity/x509/lifetime.ts';
+import { pathOfLeaf } from '../../identity/x509/server-certificate.ts';
 import { REPLACE_FILE } from '../reload/trust-alarms.ts';
 import type { Outage } from './serving.ts';
 
@@ -28,7 +29,7 @@ export function unreachableReasons(
   now: number,
 ): readonly Outage[] {
   const found: Outage[] = [];
-  const roots = tls.bundles.flatMap((bundle) => bundle.roots).filter((root) => isValid(root, now));
+  const roots = tls.bundles.flatMap((bundle) => bundle.roots).filter((root) => isValidAt(root, now));
   const invalid = firstInvalidOnPath(tls.chain, roots, now);
   if (invalid !== undefined) {
     const which = invalid === tls.chain[0] ? 'it' : 'a CA certificate in its chain';
@@ -67,18 +68,9 @@ function firstInvalidOnPath(
   validRoots: readonly X509Certificate[],
   now: number,
 ): X509Certificate | undefined {
-  const path = new Set(chain.slice(0, 1));
-  for (const certificate of path) {
-    if (!isValid(certificate, now)) return certificate;
+  for (const certificate of pathOfLeaf(chain, now)) {
+    if (!isValidAt(certificate, now)) return certificate;
     if (validRoots.some((root) => certificate.checkIssued(root))) return undefined;
-    const parents = chain.filter((one) => certificate.checkIssued(one) && !one.checkIssued(one));
-    const parent = parents.find((one) => isValid(one, now)) ?? parents[0];
-    if (parent !== undefined) path.add(parent);
   }
   return undefined;
-}
-
-function isValid({ validFromDate, validToDate }: X509Certificate, now: number): boolean {
-  const stage = validityStage({ notBefore: validFromDate.getTime(), notAfter: validToDate.getTime() }, now);
-  return stage === 'good' || stage === 'ending';
 }

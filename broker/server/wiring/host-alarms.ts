@@ -24,8 +24,10 @@ export function hostAlarms(parts: BrokerComponents): Alarm[] {
   const { config, configuration, users } = parts;
   const { audit } = parts.signedLog;
   const ofRetention = retentionAlarms(audit.retention, signsWithinMs(parts));
+  const outages = notServingAlarms(parts.servingSources());
   return [
-    ...notServingAlarms(parts.servingSources()),
+    ...outages,
+    ...parts.tls.chainAlarms().filter(({ id }) => !outages.some((outage) => outage.id === id)),
     ...ownDescriptorAlarms(parts.descriptors.shortage),
     ...fullGatewayAlarms(parts.gateways()),
     ...logWriteAlarms(audit),

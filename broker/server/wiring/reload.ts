@@ -110,7 +110,7 @@ export async function reloadAll(parts: Parts, by: string) {
     warnings: [
       ...configuration.last.warnings,
       ...tls.problems(),
-      ...warningsOf(tls.unusedBlockAlarms()),
+      ...warningsOf([...tls.chainAlarms(), ...tls.unusedBlockAlarms()]),
       ...warningsOf(replicaAlarms({ tokens: tokens.all, catalog, keys, pool: parts.pool })),
       ...warningsOf(await parts.files.alarms()),
       ...readOnly,

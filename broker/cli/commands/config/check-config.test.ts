@@ -51,6 +51,13 @@ it.each(textForms('').map(([form], i) => [form, i]))(
   },
 );
 
+it("warns if the broker's certificate does not verify, unless the bundle is not in a file", async () => {
+  put('bundle.pem', (await createTestPki({ trustDomain: 'example.org', subject: 'CN=other' })).rootPem);
+  expect(await warnings()).toEqual([expect.stringContaining("reject the broker's certificate")]);
+  put('lastmile.yaml', FILES['lastmile.yaml'].replace(/trust_bundle: .*/, 'workload_api: {}'));
+  expect(await warnings()).toEqual([]);
+});
+
 it.each([
   ['a.jwks', '<html>', /lastmile.yaml:\d+:\d+: attestation.issuers\[0\].jwks_file: /],
   ['ca.pem', pki.rootPem.replace(/^/gm, '  '), /jwks_ca: .*indented/],

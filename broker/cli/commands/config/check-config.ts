@@ -41,7 +41,7 @@ export async function checkConfig(
   const config = loadCandidateConfig(file, destination);
   const tls = await TlsReloader.open({ config, isOffline: true, log: () => undefined });
   const warnings = [
-    ...warningsOf(tls.alarms()),
+    ...warningsOf([...tls.chainAlarms(), ...tls.alarms()]),
     ...config.tokens.flatMap(missingFilesOf),
     ...warningsOf(config.tokens.flatMap(sealedPinAlarms)),
     ...dataWarnings(config),

@@ -261,8 +261,8 @@ export const HOST_ALARMS = {
   'broker-certificate-invalid': {
     severity: 'critical',
     cause:
-      'No client can connect, because the certificate of the broker or its chain is outside its validity period.',
-    ends: 'Correct the clock, or replace the certificate.',
+      'Clients reject the certificate of the broker: its chain is outside its validity period, or does not verify against the trust bundle.',
+    ends: 'Correct the clock, install the certificate with its intermediates, or add its root to the bundle.',
   },
   'no-valid-trust-root': {
     severity: 'critical',
