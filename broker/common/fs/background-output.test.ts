@@ -21,10 +21,11 @@ import { readFile } from 'node:fs/promises';
 import { droppedLogLines, printInBackground, writeLogInBackground } from '${import.meta.dirname}/background-output.ts';
 writeLogInBackground('dropped %n\\n');
 const log = (line) => new Promise((done) => process.stderr.write(line + '\\n', done));
-const burst = () => { for (let i = 0; i < ${BURST}; i++) log((${lineOf})(i)); };
+const writer = process[Symbol.for('lastmile.log')];
+const burst = (write = log) => { for (let i = 0; i < ${BURST}; i++) write((${lineOf})(i)); };
 // A busy machine must not make a healthy reader look stalled.
 const stopClock = () => { performance.now = () => 0; };
-const settle = async () => { while (process[Symbol.for('lastmile.log')].counters[0] > 0) await readFile('/dev/null'); };
+const settle = async () => { while (writer.counters[0] > 0) await readFile('/dev/null'); };
 const stopRequest = () => once(process.stdin.resume(), 'end');
 // A child that inherits the descriptor clears O_NONBLOCK for everyone.
 const makeBlocking = () => execFileSync('true', { stdio: ['ignore', 'ignore', 2] });
@@ -43,7 +44,9 @@ function run(script: string, stderr: 'pipe' | number, wrapper: readonly string[]
 }
 
 it.concurrent('a healthy reader gets all of a burst, and the fatal error after it', async () => {
-  const { child, exited } = run(`stopClock(); burst(); throw new Error('fatal');`, 'pipe');
+  // With a stopped clock, `log` would wait for each line, and the queue would never fill.
+  const script = `stopClock(); burst((line) => writer.queue(line + '\\n')); throw new Error('fatal');`;
+  const { child, exited } = run(script, 'pipe');
   const lines = (await text(child.stderr!)).split('\n');
   expect(lines.slice(0, BURST)).toEqual(Array.from({ length: BURST }, (_, i) => lineOf(i)));
   expect(lines[BURST]).toBe('Error: fatal');
