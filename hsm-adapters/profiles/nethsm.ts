@@ -21,9 +21,13 @@ export const nethsm: Profile = {
   // A generated RSA key can both sign and decrypt, whatever the template says.
   makes: ['ec', 'ed25519'],
   loginPerSession: true,
-  // C_Login returns this for every failed request. From an operational device, it means a wrong passphrase.
+  // C_Login returns this for every failed request: a wrong passphrase, a rate limit, or an unreadable database.
   refinements: { CKR_USER_TYPE_INVALID: 'TOKEN_LOGIN_BLOCKED' },
-  login: { pin: 'the passphrase of the Operator', lockout: 'not documented: assume one attempt' },
+  login: {
+    pin: 'the passphrase of the Operator',
+    lockout: 'none: a failed login bars that user at that address for a second',
+    neverLocks: true,
+  },
   keyWrap: { ...generic.keyWrap, aesKwp: undefined, aesKw: undefined, wraps: [], unwraps: [] },
   // CKA_LOCAL is false even for generated keys.
   omits: ['CKA_COPYABLE', 'CKA_LOCAL'],

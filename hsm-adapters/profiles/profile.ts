@@ -234,6 +234,11 @@ export interface Login {
   readonly lockout: string;
   /** True if the module accepts any PIN. Such a PIN protects nothing, and so has no age. */
   readonly isIgnored?: true;
+  /**
+   * True if the device refuses a right PIN during some outages, and never locks a user out. A refused login is then
+   * repeated after a pause, instead of blocking the token.
+   */
+  readonly neverLocks?: true;
 }
 
 interface Sessions {

@@ -2,8 +2,16 @@
 
 import { lastmile, lastmileLine } from '../../broker/common/command-hint.ts';
 import { messageOf } from '../../broker/common/unknown.ts';
-import type { BlockedBy, Device, TokenConfig, TokenInfo, TokenProblem } from '../adapter.ts';
+import {
+  type BlockedBy,
+  type Device,
+  isPlaceholderSerial,
+  type TokenConfig,
+  type TokenInfo,
+  type TokenProblem,
+} from '../adapter.ts';
 import { deviceText, unmetRequirements, vendorFirmware } from '../firmware.ts';
+import type { Profile } from '../profiles/profile.ts';
 import type { LoginLedger, LoginOutcome } from './login-ledger.ts';
 import type { PinSource } from './pin-source.ts';
 
@@ -20,7 +28,7 @@ type Refusal =
  * - The same holds after an attempt with an unknown outcome, such as one interrupted by a broker crash, unless the
  *   token's PIN flags are reliable and show no wrong PIN.
  * - With `login: none`, an attempt uses up no retry, so the token's PIN flags and unknown outcomes block nothing.
- * - An attempt that a busy or absent device deferred is repeated.
+ * - An attempt that a busy or absent device deferred is repeated. So is every attempt on a device that `neverLocks`.
  * - If the label now belongs to another serial, an operator must accept that device first. Otherwise an attacker who
  *   can plant a token would receive the PIN.
  * - An operator must also accept a drained or newly accepted token whose firmware or mode has changed.
@@ -32,6 +40,7 @@ export class PinRetryGate {
   readonly #ledger: LoginLedger;
   readonly #pin: PinSource;
   readonly #arePinFlagsReliable: boolean;
+  readonly #neverLocks: boolean;
   readonly #log: (line: string) => void;
   /** The pinned serial. Caching it is safe because only this class writes it to the ledger. */
   #knownSerial: string | undefined;
@@ -45,14 +54,15 @@ export class PinRetryGate {
     config: Pick<TokenConfig, 'name' | 'serial' | 'label' | 'require'>,
     ledger: LoginLedger,
     pin: PinSource,
-    arePinFlagsReliable: boolean,
+    profile: Pick<Profile, 'pinFlagsReliable' | 'login'>,
     log: (line: string) => void,
   ) {
     this.#name = config.name;
     this.#configured = config;
     this.#ledger = ledger;
     this.#pin = pin;
-    this.#arePinFlagsReliable = arePinFlagsReliable || pin.start === 'none';
+    this.#arePinFlagsReliable = profile.pinFlagsReliable || pin.start === 'none';
+    this.#neverLocks = profile.login.neverLocks === true;
     this.#log = log;
     const { name, serial, label } = config;
     this.#knownSerial = label === undefined ? serial : ledger.knownSerial(name, label);
@@ -84,6 +94,21 @@ export class PinRetryGate {
     this.#rememberDevice(device);
     this.#pinSerial(device.serial);
     this.#isJustAccepted = true;
+  }
+
+  /** Call after an accepted login, which shows that no outage hid a real serial. If it throws, the caller must not serve. */
+  pinPlaceholder(device: Device): void {
+    if (this.#mayHideSerial(device)) this.#remember(device);
+  }
+
+  /** A NetHSM that refuses every login also reports a placeholder. Pinning that would make its real serial a stranger. */
+  #mayHideSerial({ serial }: Device): boolean {
+    return this.#neverLocks && isPlaceholderSerial(serial);
+  }
+
+  #remember(device: Device): void {
+    if (this.#knownSerial === undefined) this.#pinSerial(device.serial);
+    this.#rememberDevice(device);
   }
 
   #rememberDevice({ serial, firmware, mode }: Device): void {
@@ -159,11 +184,10 @@ export class PinRetryGate {
         ),
       };
     }
-    const isUncounted = this.#arePinFlagsReliable && !isCounted;
+    const isUncounted = this.#neverLocks || (this.#arePinFlagsReliable && !isCounted);
     const last = await this.#ledger.lookup(info.serial, this.#pin.reference);
     if (last === 'rejected' || (last === 'unfinished' && !isUncounted)) return this.#refusalAfter(last);
-    if (this.#knownSerial === undefined) this.#pinSerial(info.serial);
-    this.#rememberDevice(info);
+    if (!this.#mayHideSerial(info)) this.#remember(info);
     // Another attempt may have started since the lookup, so `recordAttempt` makes the final decision.
     const attempt = await this.#ledger.recordAttempt(info.serial, this.#pin.reference, isUncounted, {
       isCounted,

@@ -1,4 +1,5 @@
-import { expect, test } from 'vitest';
+import { describe, expect, test } from 'vitest';
+import { FAKE_INFO } from '../../test/fakes/tokens/fake-token-worker.ts';
 import {
   failure,
   failureOf,
@@ -27,6 +28,58 @@ test('a Crypto User sends no change to the device', async () => {
 
 test('a profile without a Crypto User never sends that PIN as the ordinary user', () => {
   expect(() => openToken({ config: { profile: 'generic', role: 'crypto-user' } })).toThrow('profile');
+});
+
+describe('a device that never locks a user out', () => {
+  const config = { profile: 'nethsm', label: FAKE_INFO.label, serial: undefined };
+
+  /** Starts the next worker. Returns true if it was sent Login, which then has this outcome. */
+  async function logsIn(supervised: ReturnType<typeof openToken>, outcome: string, info = {}) {
+    const { worker } = supervised;
+    worker.exit();
+    worker.respawn();
+    const before = worker.received(WorkerFrame.Login).length;
+    await find(supervised, info);
+    if (worker.received(WorkerFrame.Login).length === before) return false;
+    worker.say(WorkerFrame.LoggedIn, 0, { outcome });
+    return true;
+  }
+
+  test('gets a refused PIN again after pauses that grow until a login succeeds', async () => {
+    const supervised = openToken({ config });
+    async function refusedAt(seconds: number): Promise<number[]> {
+      const times: number[] = [];
+      for (let second = 0; second < seconds; second++) {
+        if (await logsIn(supervised, 'rejected')) times.push(second);
+        expect([supervised.token.state, supervised.token.advice]).toEqual([
+          'down',
+          expect.stringContaining('login failed'),
+        ]);
+        supervised.timers.advance(1000);
+      }
+      return times;
+    }
+    expect(await refusedAt(59)).toEqual([0, 2, 6, 14, 29, 44]);
+    expect(await logsIn(supervised, 'accepted')).toBe(true);
+    expect(await refusedAt(3)).toEqual([0, 2]);
+  });
+
+  test('is not blocked by a login without an outcome', async () => {
+    const supervised = openToken({ config });
+    await find(supervised);
+    expect(await logsIn(supervised, 'accepted')).toBe(true);
+  });
+
+  test.each([
+    ['rejected', 'ready'],
+    ['accepted', 'blocked'],
+  ])('is known by the serial `unknown` only if it accepts the PIN: %s, then %s', async (outcome, state) => {
+    const supervised = openToken({ config });
+    await logsIn(supervised, outcome, { serial: 'unknown' });
+    supervised.timers.advance(2000);
+    await logsIn(supervised, 'accepted');
+    expect(supervised.token.state).toBe(state);
+  });
 });
 
 const PER_SESSION = { config: { profile: 'nethsm' } };

@@ -36,7 +36,8 @@ import { findProfile, PROFILE_NAMES } from '../profiles/profiles.ts';
 import { roleRestriction } from '../profiles/token-profile.ts';
 import { type AdministrationRequest, type WorkerFailure, WorkerFrame } from '../protocol/worker-frames.ts';
 import { FaultCheck } from './fault-check.ts';
-import type { LoginLedger } from './login-ledger.ts';
+import { LoginBackoff } from './login-backoff.ts';
+import type { LoginLedger, LoginOutcome } from './login-ledger.ts';
 import { isInCustody, sealedProblem } from './pin-custody.ts';
 import { PinRetryGate } from './pin-retry-gate.ts';
 import { type PinSource, pinSource } from './pin-source.ts';
@@ -114,6 +115,8 @@ class TokenSupervisor implements PinChanger {
   readonly #pin: PinSource;
   readonly #pinOrder: PinChangeOptions | undefined;
   readonly #gate: PinRetryGate;
+  /** Set if a rejected PIN is sent again, instead of blocking the token. */
+  readonly #backoff: LoginBackoff | undefined;
   readonly #rsaGeneration: RsaGenerationTracker;
   readonly #loginBlocker: TokenAdapterOptions['loginCheck'];
   readonly #isPinBeingReplaced: TokenAdapterOptions['isPinBeingReplaced'];
@@ -162,7 +165,8 @@ class TokenSupervisor implements PinChanger {
     this.#pin = pinSource(config.pin, this.#log);
     if (options.pinReceipt !== undefined && config.nextPin !== undefined)
       this.#pinOrder = { next: pinSource(config.nextPin, this.#log), receipt: options.pinReceipt };
-    this.#gate = new PinRetryGate(config, ledger, this.#pin, profile.pinFlagsReliable, this.#log);
+    this.#gate = new PinRetryGate(config, ledger, this.#pin, profile, this.#log);
+    this.#backoff = profile.login.neverLocks && new LoginBackoff();
     this.#status = new TokenStatus(config.name, this.#log);
     this.#requests = new RequestTable(this.#timers, {
       cancel: (id) => this.#channel?.send(WorkerFrame.Cancel, id),
@@ -214,7 +218,7 @@ class TokenSupervisor implements PinChanger {
       log: this.#log,
     });
     this.#exit = new WorkerExit(this.#worker, this.#timers);
-    this.#logsInPerSession = profile.loginPerSession === true || config.usageApi !== undefined;
+    this.#logsInPerSession = profile.loginPerSession === true;
     this.#startWorker();
   }
 
@@ -594,6 +598,11 @@ class TokenSupervisor implements PinChanger {
       this.#block('requirement', this.#gate.withheldProblem(rejectionReason));
       return;
     }
+    const pauseCause = this.#backoff?.pauseCause(this.#timers.now());
+    if (pauseCause !== undefined) {
+      this.#replaceWorker(pauseCause);
+      return;
+    }
     this.#admitting = channel;
     // The worker may exit, or the token be blocked or closed, while the ledger responds. Login is then not sent, but
     // the attempt still counts as a used PIN retry, which may cost an `unblock` but never risks a lockout.
@@ -617,8 +626,7 @@ class TokenSupervisor implements PinChanger {
   }
 
   #loggedIn(payload: Buffer): void {
-    const { outcome, ckr, why } = readLoginOutcome(payload);
-    const code = [ckr, why].filter((part) => part !== undefined).join(', ') || 'no code';
+    const { outcome, code } = this.#readLogin(payload);
     const info = this.#info;
     // Record the outcome even if the token was blocked or closed during C_Login.
     const isExpected = this.#phase.kind === 'logging-in';
@@ -632,6 +640,7 @@ class TokenSupervisor implements PinChanger {
     this.#cancelStartLimit = undefined;
     switch (outcome) {
       case 'accepted':
+        this.#gate.pinPlaceholder(info);
         this.#loginGeneration += 1;
         this.#checked.reset();
         this.#operations.meter =
@@ -655,6 +664,16 @@ class TokenSupervisor implements PinChanger {
       default:
         outcome satisfies never;
     }
+  }
+
+  /** On a device that never locks, a rejection only defers the login. */
+  #readLogin(payload: Buffer): { readonly outcome: LoginOutcome | 'error'; readonly code: string } {
+    const { outcome, ckr, why } = readLoginOutcome(payload);
+    const code = [ckr, why].filter((part) => part !== undefined).join(', ') || 'no code';
+    if (outcome === 'accepted') this.#backoff?.accepted();
+    if (outcome !== 'rejected' || this.#backoff === undefined) return { outcome, code };
+    this.#backoff.refused(`login failed (${code})`, this.#timers.now());
+    return { outcome: 'deferred', code };
   }
 
   /** Each request to the `UsageApi` carries the PIN, so whatever stops a login stops it too. */

@@ -14,7 +14,7 @@ const { site, status, expectRecovery } = firstHour(device, {
   asIs: ['RS256', 'RS384', 'RS512'],
 });
 
-it('imports a key and signs without NetHSM administrator credentials, once an initially locked NetHSM is unlocked', async () => {
+it('imports a key and signs without NetHSM administrator credentials, also after outages', async () => {
   const other = await Site.create();
   onTestFinished(() => other.remove());
   const second = new NetHsm();
@@ -40,6 +40,30 @@ it('imports a key and signs without NetHSM administrator credentials, once an in
   await web.run('sign web/tls tls.pem --der --out signature');
   await other.run('openssl dgst -sha256 -verify tls.pem -signature signature tls.pem');
   expect(await operator.json('tokens list')).toMatchObject([{ state: 'ready', workerPid: before }]);
+
+  // Without an Administrator, only the login can notice this outage.
+  await second.beginOutage('cut off from its database');
+  await web.attempt('sign web/tls tls.pem --timeout 1');
+  await eventually(async () =>
+    expect((await operator.json('tokens list'))[0].advice).toContain('PIN is wrong'),
+  );
+  await second.recover();
+  await eventually(() => web.run('sign web/tls tls.pem --der --out signature'));
+});
+
+it('a first start while the NetHSM cannot read its database needs no operator afterwards', async () => {
+  const other = await Site.create();
+  onTestFinished(() => other.remove());
+  const second = new NetHsm();
+  await second.start();
+  onTestFinished(() => second.stop());
+  await other.init(vendorToken(other, second));
+  await second.beginOutage('cut off from its database');
+  await other.start();
+  const token = async () => (await other.as('operator').json('tokens list'))[0];
+  await eventually(async () => expect((await token()).advice).toContain('PIN is wrong'));
+  await second.recover();
+  await eventually(async () => expect(await token()).toMatchObject({ state: 'ready', serial: 'ABCDEFGHIJ' }));
 });
 
 it('changes the NetHSM passphrase only after the token is drained, and never sends the old one afterwards', async () => {
@@ -78,4 +102,18 @@ it('drains and undrains the NetHSM itself when one command changes the passphras
   await site().restart();
   await expectRecovery();
   expect([site().read('next.pin').toString(), device.failedLogins]).toEqual(['the third passphrase', 0]);
+});
+
+it('keeps the passphrase and returns to service if the NetHSM refuses the new one', async () => {
+  const stranded = (await status()).soleKeys.length;
+  site().editConfig(({ tokens: [token] }) => {
+    token.next_pin = { file: site().write('short.pin', 'too short') };
+  });
+  const operator = site().as('operator');
+  await operator.run('config reload');
+  await operator.run(`tokens drain a --wait --stranded ${stranded} --reason journey`);
+  const { err } = await operator.attempt('tokens change-pin a --others-hold --reason journey');
+  expect(err).toContain('took one wrong login');
+  await operator.run('tokens undrain a --reason journey');
+  await expectRecovery();
 });

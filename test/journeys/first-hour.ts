@@ -356,7 +356,7 @@ ${site.broker.output().slice(-3000)}`);
     });
   });
 
-  it('sends a wrong PIN to the device once, also across a restart', async () => {
+  async function sendsWrongPinOnce() {
     await site.stop();
     device.failedLogins = 0;
     site.write('a.pin', `${device.pin}x`);
@@ -369,7 +369,19 @@ ${site.broker.output().slice(-3000)}`);
     await operator.run('tokens unblock a --reason journey');
     await expectRecovery();
     expect(device.failedLogins).toBe(1);
-  });
+  }
+
+  async function retriesWrongPin() {
+    site.write('a.pin', `${device.pin}x`);
+    await site.restart();
+    await eventually(async () => expect((await status()).advice).toContain('the PIN is wrong'));
+    expect((await workload.attempt('sign first/old-es256 message')).err).toContain('TOKEN_UNREACHABLE');
+    site.write('a.pin', device.pin);
+    await expectRecovery();
+  }
+
+  if (device.neverLocks) it('reports a wrong PIN, and recovers once it is corrected', retriesWrongPin);
+  else it('sends a wrong PIN to the device once, also across a restart', sendsWrongPinOnce);
 
   it('`audit verify` accepts the whole audit log with the public key that was exported during setup', async () => {
     expect(await operator.run('audit verify --verifier-key @log.vkey')).toMatch(/^result: +valid$/m);

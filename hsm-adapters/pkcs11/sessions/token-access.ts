@@ -85,9 +85,9 @@ export function logInToToken(
   const meaning = profile.refinements[result.ckr ?? ''];
   if (meaning === 'TOKEN_UNREACHABLE' || !isPresent(cryptoki, slot))
     return { ...result, outcome: 'deferred' };
-  return meaning === 'TOKEN_LOGIN_BLOCKED'
-    ? { ...result, outcome: 'rejected', why: 'the PIN is wrong' }
-    : result;
+  if (meaning !== 'TOKEN_LOGIN_BLOCKED') return result;
+  const otherwise = profile.login.neverLocks ? ', or the device cannot check it now' : '';
+  return { ...result, outcome: 'rejected', why: `the PIN is wrong${otherwise}` };
 }
 
 /** Refuses new sessions that need a login, because an exiting worker cannot report a rejection. */

@@ -2,41 +2,34 @@
 
 import type { Agent, IncomingMessage } from 'node:http';
 import type { Duplex } from 'node:stream';
-import { AdapterError, type UsageApi } from '../../adapter.ts';
+import type { UsageApi } from '../../adapter.ts';
 import type { TokenCounters } from '../../protocol/worker-frames.ts';
 import type { Pin } from '../sessions/login.ts';
 
-/** Below the broker's wait for a reading, and its wait for an exiting worker to report a rejected PIN. */
+/** Below the broker's wait for a reading. */
 const READING_MS = 4000;
 /** A connection outlasts one round's readings, but not the device's own idle timeout. */
 const IDLE_MS = 1000;
 const MAX_BODY_BYTES = 65_536;
 const MAX_COUNT = 2 ** 48;
+const REFUSED = 'the NetHSM refused the passphrase: it has changed, or the device cannot read its database';
 const PLAIN_ID = /^[A-Za-z0-9][\w.-]{0,127}$/;
 
 /**
  * Every credential that can read a counter can also use the key, so this runs in the worker, with its PIN. Each request
- * carries the PIN, so they go one at a time, and the first that the device rejects is the last.
+ * carries the PIN, so they go one at a time, and the first that the device refuses ends the reading.
  */
 export class NetHsmCounters {
   readonly #api: UsageApi;
   readonly #pin: Pin;
-  readonly #rejected: (error: AdapterError) => void;
   readonly #agent: Agent;
   #refusal: string | undefined;
-  #reading: Promise<TokenCounters> | undefined;
 
-  /** Takes over `pin`. Calls `rejected` at most once. */
-  constructor(api: UsageApi, pin: Pin, rejected: (error: AdapterError) => void) {
+  /** Takes over `pin`. */
+  constructor(api: UsageApi, pin: Pin) {
     this.#api = api;
     this.#pin = pin;
-    this.#rejected = rejected;
     this.#agent = pinnedAgent(api);
-  }
-
-  /** The reading under way, which may yet report a rejected PIN. It never rejects. */
-  get reading(): Promise<unknown> | undefined {
-    return this.#reading;
   }
 
   /** Sends no further request, and forgets the PIN. */
@@ -47,12 +40,7 @@ export class NetHsmCounters {
 
   /** Never rejects. Call it again only after it has resolved. */
   read(ckaIds: readonly string[]): Promise<TokenCounters> {
-    this.#reading = this.#readEach(ckaIds)
-      .catch((error: Error) => ({ counters: {}, problem: describe(error) }))
-      .finally(() => {
-        this.#reading = undefined;
-      });
-    return this.#reading;
+    return this.#readEach(ckaIds).catch((error: Error) => ({ counters: {}, problem: describe(error) }));
   }
 
   async #readEach(ckaIds: readonly string[]): Promise<TokenCounters> {
@@ -62,20 +50,14 @@ export class NetHsmCounters {
     for (const ckaId of ckaIds) {
       const response = await this.#get(`keys/${keyIdOf(ckaId)}`, signal);
       const status = response.statusCode;
-      if (status === 401) this.#reject();
       const body = await bodyOf(response);
+      if (status === 401) throw new Error(REFUSED);
       if (status === 200) counters[ckaId] = operationsIn(body);
       else if (status === 404) absent.push(ckaId);
       // 403 concerns this key alone.
       else if (status !== 403) throw new Error(`the NetHSM answered with HTTP status ${status}`);
     }
     return { counters, absent };
-  }
-
-  #reject(): void {
-    const message = `the NetHSM rejected the passphrase of ${this.#api.user} when its counters were read`;
-    this.stop(message);
-    this.#rejected(new AdapterError('TOKEN_LOGIN_BLOCKED', message, { performed: 'no' }));
   }
 
   #get(path: string, signal: AbortSignal): Promise<IncomingMessage> {

@@ -203,7 +203,7 @@ function begin(start: WorkerStart): void {
 
 /** Sends nothing yet: counters are read only while serving, and so after the device has accepted the PIN. */
 function openApiCounters(api: UsageApi, pin: Pin): NetHsmCounters {
-  const counters = new NetHsmCounters(api, pin.copy(), sessionLoginFailed);
+  const counters = new NetHsmCounters(api, pin.copy());
   const problem = moduleConfigProblem(api);
   if (problem !== undefined) counters.stop(problem);
   return counters;
@@ -336,12 +336,6 @@ async function readCounters(serving: Serving, query: CounterQuery): Promise<Toke
   return await admission.counters.readFromToken(calls, (read) => lookups.inSession(read), source, query);
 }
 
-/** Ends the reading of counters. If a request may yet report a rejected PIN, returns true and calls `retry` after it. */
-function awaitsApiCounters(retry: () => void): boolean {
-  apiCounters?.stop('the worker is exiting');
-  return apiCounters?.reading?.then(retry) !== undefined;
-}
-
 /** Exits if the token does not respond. Otherwise the supervisor's `FaultCheck` finds the cause of the failure. */
 function suspect(cryptoki: Cryptoki, token: FoundToken, profile: Profile): void {
   const lost = (error: unknown): void => {
@@ -387,7 +381,6 @@ function sessionLoginFailed(error: AdapterError): void {
 
 function gone(failure: WorkerFailure): void {
   if (state.kind === 'over' || isPinRejected) return;
-  if (awaitsApiCounters(() => gone(failure))) return;
   channel.send(WorkerFrame.Gone, 0, encodeJson(failure));
   exitWorker();
 }
@@ -408,7 +401,6 @@ function stop(serving: Serving): void {
 function exitWorker(): void {
   // Wait to be killed. If the broker wrote to a closed pipe, it would discard the unread rejection.
   if (isPinRejected) return;
-  if (awaitsApiCounters(exitWorker)) return;
   const cryptoki = 'cryptoki' in state ? state.cryptoki : undefined;
   if (state.kind === 'found') state.pin?.forget();
   if (cryptoki !== undefined) endSessionLogins(cryptoki);

@@ -294,9 +294,9 @@ it('logs in to a YubiHSM once it has a free session, and unpacks its firmware ve
   expect(vendorFirmware(token.info!)).toBe('2.3.1');
 });
 
-it('blocks the token when NetHSM returns its error code for a wrong passphrase', async () => {
+it('names a wrong passphrase as a possible cause when NetHSM refuses a login', async () => {
   const { token } = await start('nethsm', VENDORS.nethsm, { pin: '654321' });
-  expect(token.state).toBe('blocked');
+  expect([token.state, token.advice]).toEqual(['down', expect.stringContaining('the PIN is wrong, or')]);
 });
 
 describe('an unreadable attribute', () => {

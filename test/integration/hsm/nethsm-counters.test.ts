@@ -3,7 +3,7 @@
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { expect, it, onTestFinished, vi } from 'vitest';
+import { expect, it, onTestFinished } from 'vitest';
 import type { TokenConfig } from '../../../hsm-adapters/adapter.ts';
 import { SupervisedChild } from '../../../hsm-adapters/processes/child-process.ts';
 import { pinSource } from '../../../hsm-adapters/supervisor/pin-source.ts';
@@ -19,7 +19,8 @@ import { NetHsm } from '../../journeys/devices/nethsm.ts';
 const ON_SOFTHSM = { type: 'ec', label: 'old', id: Buffer.from('old') } as const;
 const hex = (id: string) => Buffer.from(id, 'latin1').toString('hex');
 
-async function start({ fingerprint = '', moreConfig = '', spec = {}, device = new NetHsm() } = {}) {
+async function start({ fingerprint = '', moreConfig = '', spec = {} } = {}) {
+  const device = new NetHsm();
   const directory = mkdtempSync(join(tmpdir(), 'lastmile-nethsm-'));
   await device.start();
   device.addKey('one', 'ES256');
@@ -80,9 +81,13 @@ it('reads the counters of plain and encoded IDs, names absent keys, and outlasts
   const { device, read, token } = await start();
   for (const outage of device.outages) {
     await device.beginOutage(outage);
-    expect(await read(), outage).toMatchObject({ problem: expect.stringMatching(/status|ECONN|hang up/) });
+    expect(await read(), outage).toMatchObject({
+      problem: expect.stringMatching(/status|refused|ECONN|hang up/),
+    });
     await device.recover();
   }
+  // The refused login has barred the user for a second.
+  await expect.poll(async () => (await read())?.problem, { timeout: 60_000 }).toBeUndefined();
   expect(await read(['one', '\x00\xff', 'other', '../system/info'])).toEqual({
     counters: new Map([
       [hex('one'), 0],
@@ -124,29 +129,11 @@ it('sends no PIN while logins are held or the PIN is replaced, and gives only th
   expect([ofPinChange.needsNetwork, withoutApi.needsNetwork]).toEqual([undefined, undefined]);
 });
 
-it('sends a PIN that has become wrong once, records that, and blocks the token', async () => {
+it('ends a reading at the first refused login, and does not block the token', async () => {
   const { device, read, token, lastLogin } = await start();
-  device.setPassphrase('another passphrase');
-  await Promise.all([read(), read(), read()]);
-  await becomes(token, ({ state }) => state === 'blocked');
-  await read().catch(() => undefined);
-  expect([device.directRequests, await lastLogin()]).toEqual([1, 'rejected']);
-});
-
-it('records a rejection that arrives while the worker is being stopped', async () => {
-  const device = new NetHsm();
-  const { read, token, lastLogin } = await start({ device });
-  device.setPassphrase('another passphrase');
-  const answer = Promise.withResolvers<void>();
-  device.beforeAnswer = vi.fn(() => answer.promise);
-  void read();
-  await vi.waitFor(() => expect(device.beforeAnswer).toHaveBeenCalled(), { timeout: 60_000 });
-  const closed = token.close();
-  // A worker that does not wait exits within this time.
-  await Promise.race([closed, new Promise((resolve) => setTimeout(resolve, 500))]);
-  answer.resolve();
-  await closed;
-  expect(await lastLogin()).toBe('rejected');
+  await device.beginOutage('cut off from its database');
+  expect((await read())?.problem).toContain('refused the passphrase');
+  expect([device.directRequests, token.state, await lastLogin()]).toEqual([1, 'ready', 'clear']);
 });
 
 it('reads an attribute of a key that was never bound, and tells an absent key from one without the attribute', async () => {

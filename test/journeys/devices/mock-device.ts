@@ -20,6 +20,8 @@ export abstract class MockDevice {
   abstract readonly pin: string;
   /** The ordinary states in which the device serves no request. */
   abstract readonly outages: readonly string[];
+  /** True if its refusal of a PIN can be temporary, and locks nobody out. */
+  readonly neverLocks: boolean = false;
   /** Logins that reached the device with a wrong PIN. */
   failedLogins = 0;
   isStorageFull = false;

@@ -1,5 +1,5 @@
 /**
- * A mock of the REST API of a NetHSM with software 3.1. Roles, status codes and checks follow docs/nethsm-api.yaml and
+ * A mock of the REST API of a NetHSM with software 3.1 or 5.1. Roles, status codes and checks follow docs/nethsm-api.yaml and
  * src/keyfender in Nitrokey/nethsm. Change it only to match those, never to suit the broker.
  * It has no namespaces, certificates, key import or AES operations.
  */
@@ -27,7 +27,6 @@ const TYPES: Record<string, { kind?: KeyKind; prefix: string; digestBytes?: numb
 };
 
 const SYSTEM = {
-  softwareVersion: '3.1',
   softwareBuild: 'mock',
   firmwareVersion: '1.0',
   hardwareVersion: 'mock',
@@ -49,6 +48,7 @@ const ROLES: Record<string, string> = {
 interface StoredKey {
   readonly type: string;
   readonly mechanisms: readonly string[];
+  readonly label: string | undefined;
   readonly key: DeviceKey;
   operations: number;
   /** The value of `operations` in the device's database. */
@@ -102,11 +102,19 @@ function decrypt({ mechanisms, key }: StoredKey, mode: string, ciphertext: Buffe
 export class NetHsm extends MockDevice {
   readonly profile = 'nethsm';
   readonly pin = USERS['operator']!.passphrase;
-  readonly outages = ['locked', 'rate-limiting every user', 'failing internally', 'refusing connections'];
+  readonly outages = [
+    'locked',
+    'rate-limiting every user',
+    'cut off from its database',
+    'refusing connections',
+  ];
+  override readonly neverLocks = true;
   readonly #keys = new Map<string, StoredKey>();
   readonly #lastFailedLogin = new Map<string, number>();
   readonly #users = structuredClone(USERS);
   #fingerprint = '';
+  /** Labels need 5.1. Module 2 sends none. */
+  software: '3.1' | '5.1' = '3.1';
   /** The requests that carried a passphrase and came from another client than Nitrokey's module. */
   directRequests = 0;
 
@@ -167,8 +175,6 @@ export class NetHsm extends MockDevice {
     if (path === '/health/alive') return { status: isLocked ? 200 : 412 };
     if (isLocked) return failure(412, 'not operational');
     if (path === '/health/ready') return { status: 200 };
-    // The routes above do not read the device's database, and need no login.
-    if (this.outage === 'failing internally') return failure(500, 'cannot read the store');
     if (headers.authorization === undefined) return failure(401, 'no credentials');
 
     const [name = '', passphrase] = atob(headers.authorization.slice('Basic '.length)).split(/:(.*)/s);
@@ -181,26 +187,27 @@ export class NetHsm extends MockDevice {
       Date.now() - (this.#lastFailedLogin.get(name) ?? 0) < 1000
     )
       return failure(429, 'too many requests');
-    if (!isValid) {
+    // A user who cannot be looked up gets the answer to a wrong passphrase.
+    if (!isValid || this.outage === 'cut off from its database') {
       this.#lastFailedLogin.set(name, Date.now());
       return failure(401, 'wrong credentials');
     }
     try {
-      return this.#route(`${method} ${path}`, user.role, body);
+      return this.#route(`${method} ${path}`, user.role, body, new URL(url!, 'https://device').searchParams);
     } catch (error) {
       if (error instanceof InvalidInput) return failure(400, error.message);
       throw error;
     }
   }
 
-  #route(request: string, role: string, body: Buffer): Reply {
+  #route(request: string, role: string, body: Buffer, query: URLSearchParams): Reply {
     const pattern = /(?<= \/(?:keys|users)\/)(?!generate$)[^/]*/;
     const [route, id = ''] = [request.replace(pattern, 'ID'), pattern.exec(request)?.[0]];
     if ((ROLES[route] ?? role) !== role) return failure(403, 'wrong role');
     const input = body[0] === 0x7b ? JSON.parse(body.toString()) : {};
     switch (route) {
       case 'GET /system/info':
-        return json(SYSTEM);
+        return json({ ...SYSTEM, softwareVersion: this.software });
       case 'GET /users/ID':
         return id in USERS ? json({ realName: id, role: USERS[id]!.role }) : failure(404, 'no such user');
       case 'POST /users/ID/passphrase':
@@ -212,13 +219,14 @@ export class NetHsm extends MockDevice {
         check(input.length >= 1 && input.length <= 1024, 'invalid length');
         return json({ random: randomBytes(input.length).toString('base64') });
       case 'GET /keys':
-        return json([...this.#keys.keys()].map((id) => ({ id })));
+        return json(this.#list(this.software === '3.1' ? null : query.get('label')));
       case 'POST /keys/generate':
         return this.#generate(
           input.id || randomBytes(10).toString('hex'),
           input.type,
           input.mechanisms,
           input.length,
+          input.label,
         );
     }
 
@@ -253,7 +261,18 @@ export class NetHsm extends MockDevice {
     }
   }
 
-  #generate(id: string, type: string, mechanisms: readonly string[], length: number): Reply {
+  #checkLabel(label: string): void {
+    check(this.software !== '3.1', 'unknown field');
+    check(Buffer.byteLength(label) <= 32, 'the label is too long');
+  }
+
+  #list(label: string | null) {
+    if (label !== null) this.#checkLabel(label);
+    return [...this.#keys].filter(([, key]) => label === null || key.label === label).map(([id]) => ({ id }));
+  }
+
+  #generate(id: string, type: string, mechanisms: readonly string[], length: number, label?: string): Reply {
+    if (label !== undefined) this.#checkLabel(label);
     const known = TYPES[type];
     checkId(id);
     check(known !== undefined, 'unknown key type');
@@ -267,6 +286,7 @@ export class NetHsm extends MockDevice {
     this.#keys.set(id, {
       type,
       mechanisms,
+      label,
       key: new DeviceKey(known.kind ?? `RSA-${length}`),
       operations: 0,
       saved: 0,

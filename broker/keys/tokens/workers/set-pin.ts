@@ -1,7 +1,9 @@
 /** Calls C_SetPIN in a dedicated worker, and determines the outcome of an interrupted call. */
 
+import { setTimeout as sleep } from 'node:timers/promises';
 import { AdapterError, type TokenConfig } from '../../../../hsm-adapters/adapter.ts';
 import { profileOf } from '../../../../hsm-adapters/profiles/token-profile.ts';
+import { FIRST_LOGIN_PAUSE_MS } from '../../../../hsm-adapters/supervisor/login-backoff.ts';
 import type { LoginLedger } from '../../../../hsm-adapters/supervisor/login-ledger.ts';
 import { readReceipt } from '../../../../hsm-adapters/supervisor/pin-receipt.ts';
 import { pinName } from '../../../../hsm-adapters/supervisor/pin-source.ts';
@@ -75,19 +77,34 @@ export async function setPin(
   }
   if (outcome !== 'begun') return outcome === 'changed' ? undefined : why;
   // Only a login reveals which PIN the token has. The ledger limits a wrong guess to one PIN retry, across restarts.
-  const probe = tools.start(
-    { ...config, pin: config.nextPin! },
-    (found) =>
-      sameDevice(found) ??
-      nextPinRewriteProblem(row, config) ??
-      (found.pinFinalTry ? 'one more wrong PIN would lock it' : undefined),
+  const withNext = await tryLogin(
+    tools.start(
+      { ...config, pin: config.nextPin! },
+      (found) =>
+        sameDevice(found) ??
+        nextPinRewriteProblem(row, config) ??
+        (found.pinFinalTry ? 'one more wrong PIN would lock it' : undefined),
+    ),
   );
-  await waitUntilStarted(probe);
-  const isAccepted = isLoggedIn(probe);
-  const advice = probe.advice;
-  await probe.close();
-  if (isAccepted) return undefined;
-  if ((await ledger.lookup(serial, next)) === 'rejected')
+  if (withNext.isAccepted) return undefined;
+  const isRejected = (await ledger.lookup(serial, next)) === 'rejected';
+  if (isRejected || (await provesOldPin(token, () => tools.start(config, sameDevice))))
     return `${why}; finding that out took one wrong login`;
-  throw new Error(`${why}, and which PIN the token has is not known: ${advice}; ${releaseHint(serial)}`);
+  throw new Error(
+    `${why}, and which PIN the token has is not known: ${withNext.advice}; ${releaseHint(serial)}`,
+  );
+}
+
+/** On a device that never locks, a refused login proves nothing, and a second guess costs nothing. */
+async function provesOldPin(token: SwappingToken, start: () => PinChanger): Promise<boolean> {
+  if (profileOf(token)?.login.neverLocks !== true) return false;
+  await sleep(FIRST_LOGIN_PAUSE_MS);
+  return (await tryLogin(start())).isAccepted;
+}
+
+async function tryLogin(probe: PinChanger): Promise<{ isAccepted: boolean; advice: string | undefined }> {
+  await waitUntilStarted(probe);
+  const result = { isAccepted: isLoggedIn(probe), advice: probe.advice };
+  await probe.close();
+  return result;
 }

@@ -1,0 +1,25 @@
+/** Spaces out the logins to a device that has refused the PIN, but never locks a user out. */
+
+/** Longer than the second for which a NetHSM refuses the user after a failed login, whatever the PIN. */
+export const FIRST_LOGIN_PAUSE_MS = 2000;
+const MAX_PAUSE_MS = 15_000;
+
+export class LoginBackoff {
+  #pauseMs = FIRST_LOGIN_PAUSE_MS;
+  #refusal: { readonly cause: string; readonly until: number } | undefined;
+
+  refused(cause: string, now: number): void {
+    this.#refusal = { cause, until: now + this.#pauseMs };
+    this.#pauseMs = Math.min(2 * this.#pauseMs, MAX_PAUSE_MS);
+  }
+
+  accepted(): void {
+    this.#pauseMs = FIRST_LOGIN_PAUSE_MS;
+  }
+
+  /** Returns the cause of the pause, or undefined if a login is allowed. */
+  pauseCause(now: number): string | undefined {
+    if (this.#refusal === undefined || now >= this.#refusal.until) return undefined;
+    return this.#refusal.cause;
+  }
+}
