@@ -32,10 +32,13 @@ export const nethsm: Profile = {
   // CKA_LOCAL is false even for generated keys.
   omits: ['CKA_COPYABLE', 'CKA_LOCAL'],
   usageFromMechanisms: true,
-  // Every version of the module accepts these forms. It validates a label like an ID, and then discards it.
+  // Module 2 discards a label, and reports the ID instead. Module 3 sends it, which only software 5 accepts.
+  templates: [{ attribute: 'CKA_LABEL', value: 'omit' }],
+  idIsDefaultLabel: true,
+  // Every version of the module and of the device accepts a search for these forms.
   idFormat: 'alphanumeric',
   labelFormat: 'alphanumeric',
-  maxLabelBytes: 62,
+  maxLabelBytes: 32,
   sessions: {
     ...generic.sessions,
     threads: 'safe',

@@ -142,6 +142,8 @@ export interface Profile {
   /** The form of a new key's CKA_LABEL. Defaults to `text` of at most 255 bytes. */
   readonly labelFormat?: 'text' | 'alphanumeric';
   readonly maxLabelBytes?: number;
+  /** A key without a label is known by its CKA_ID, and a search for a label over `maxLabelBytes` may fail. */
+  readonly idIsDefaultLabel?: true;
   /** The usage flags are constants, and only CKA_ALLOWED_MECHANISMS says how a key can be used. */
   readonly usageFromMechanisms?: boolean;
   /** All processes of a host share one login, so only one may be logged in at a time. */

@@ -163,6 +163,12 @@ static int is_refused_name(const struct attribute *a) {
   return text("names") != NULL && a->length > (is_plain ? 128 : is("names", "encoded") ? 62 : 0);
 }
 
+enum { CKR_DEVICE_ERROR = 0x30 };
+
+static int is_long_label(const struct attribute *a) {
+  return a->type == CKA_LABEL && text("storedLabelBytes") != NULL && a->length > number("storedLabelBytes");
+}
+
 /* Checks a template as the device would, and rewrites the arguments at `argument` for SoftHSM2. */
 static word adapt(struct template *t, word *argument, word class, word mechanism) {
   int ec_or_rsa = mechanism == CKM_RSA_KEY_PAIR_GEN || mechanism == CKM_EC_KEY_PAIR_GEN;
@@ -175,6 +181,7 @@ static word adapt(struct template *t, word *argument, word class, word mechanism
     word type = t->at[i].type;
     if (lists("unknownAttributes", type) || lists("refusedAttributes", type)) return CKR_ATTRIBUTE_TYPE_INVALID;
     if (is_refused_name(&t->at[i])) return CKR_FUNCTION_FAILED;
+    if (is_long_label(&t->at[i])) return CKR_DEVICE_ERROR;
     if (ec_or_rsa && lists("refusedEcRsaAttributes", type)) return CKR_ATTRIBUTE_TYPE_INVALID;
     if (mechanism == CKM_GENERIC_SECRET_KEY_GEN && lists("refusedHmacAttributes", type)) return CKR_ATTRIBUTE_TYPE_INVALID;
     if (lists("trueOnlyAttributes", type) && flag_is(t, type, 0)) return CKR_ATTRIBUTE_VALUE_INVALID;
@@ -593,8 +600,10 @@ static word run(int n, word *a) {
     case LOGIN: return login(a);
     case DESTROY_OBJECT: return number("publicKeyViews") ? destroy_pair(a) : call(n, a);
     case FIND_INIT:
-      for (word i = 0; i < a[2]; i++)
+      for (word i = 0; i < a[2]; i++) {
         if (is("names", "encoded") && is_refused_name((struct attribute *)a[1] + i)) return CKR_ATTRIBUTE_VALUE_INVALID;
+        if (number("storedLabelBytes") && is_long_label((struct attribute *)a[1] + i)) return CKR_DEVICE_ERROR;
+      }
       return call(n, a);
     case GENERATE_RANDOM:
       return a[2] < number("minRandomBytes") || (text("maxRandomBytes") && a[2] > number("maxRandomBytes")) ? CKR_ARGUMENTS_BAD : call(n, a);

@@ -123,6 +123,8 @@ interface AllSwitches {
   constantFlags: boolean;
   /** CKA_LABEL reads as the key's id. */
   labelIsId: boolean;
+  /** A longer label in a search or a new key fails with CKR_DEVICE_ERROR. With 0, only new keys refuse a label. */
+  storedLabelBytes: number;
   /** HMAC keys must be generated with a type such as CKK_SHA256_HMAC. */
   typedHmacKeys: boolean;
   /** Ed25519 keys name their curve 1.3.6.1.4.1.11591.15.1. The RFC 8410 name is refused. */
@@ -308,6 +310,12 @@ export type Vendor = keyof typeof VENDORS;
 export const NEWER_MODULES = {
   yubihsm: { ...VENDORS.yubihsm, rsaWrapKeys: 'if-true', hiddenHmacType: true },
   nethsm: { ...VENDORS.nethsm, names: 'encoded' },
+} as const satisfies Record<string, Switches>;
+
+/** nethsm-pkcs11 3.0 passes labels to the device. */
+export const NETHSM_3 = {
+  software4: { ...NEWER_MODULES.nethsm, labelIsId: false, storedLabelBytes: 0 },
+  software5: { ...NEWER_MODULES.nethsm, labelIsId: false, storedLabelBytes: 32 },
 } as const satisfies Record<string, Switches>;
 
 const RECORDS = 96;

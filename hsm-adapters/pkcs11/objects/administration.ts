@@ -39,7 +39,7 @@ export class Administration {
     query: ObjectQuery,
   ): Promise<{ readonly handle: ObjectHandle; readonly attributes: ObjectAttributes }> {
     return await this.#objects.inSession(async (session) => {
-      const handle = await findOne(this.#cryptoki, session, query);
+      const handle = await findOne(this.#cryptoki, session, query, this.#objects.profile);
       return { handle, attributes: await this.#objects.read(session, handle, query.kind) };
     });
   }
@@ -52,7 +52,7 @@ export class Administration {
         `${this.#objects.profile.name} does not keep separate usage flags`,
       );
     return await this.#objects.inSession(async (session) => {
-      const handle = await findOne(this.#cryptoki, session, query);
+      const handle = await findOne(this.#cryptoki, session, query, this.#objects.profile);
       const ckaId = (await this.#cryptoki.attribute(session, handle, CKA.ID)) ?? Buffer.alloc(0);
       const keyType = (await this.#cryptoki.optionalAttribute(session, handle, CKA.KEY_TYPE)) ?? undefined;
       const halves =
@@ -91,7 +91,7 @@ export class Administration {
           await this.#destroyPublic(session, query.ckaId);
         return;
       }
-      const handle = await findOne(this.#cryptoki, session, query);
+      const handle = await findOne(this.#cryptoki, session, query, this.#objects.profile);
       const ckaId = (await this.#cryptoki.attribute(session, handle, CKA.ID))?.toString('hex') ?? '';
       await this.#cryptoki.destroyObject(session, handle);
       if (query.kind === 'private' && ckaId !== '') await this.#destroyPublic(session, ckaId);

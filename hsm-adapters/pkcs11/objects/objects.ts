@@ -17,6 +17,7 @@ import {
   unusable,
 } from './find-public-key.ts';
 import { keyTypeName, readNumber, type TypedHmac, typedHmac } from './key-types.ts';
+import { isPlainId, labelOf } from './labels.ts';
 import { curveOf, isEd25519Params, mlDsaSet, rsaSpki, withoutLeadingZeros } from './public-key.ts';
 import { isOmitted, TYPED_HMAC, USAGE_FLAGS } from './templates.ts';
 
@@ -57,17 +58,39 @@ export async function findObjects(
   return await cryptoki.findObjects(session, queryTemplate(query), MAX_CANDIDATES);
 }
 
+/** Like `findObjects`, but a label also matches the keys to which `labelOf` gives it. */
+async function findNamed(
+  cryptoki: AsyncCryptoki,
+  session: SessionHandle,
+  query: ObjectQuery,
+  { idIsDefaultLabel, maxLabelBytes = MAX_LABEL_BYTES }: Profile,
+): Promise<ObjectHandle[]> {
+  const { label, kind } = query;
+  if (idIsDefaultLabel !== true || label === undefined) return await findObjects(cryptoki, session, query);
+  const fits = Buffer.byteLength(label) <= maxLabelBytes;
+  const found = fits ? await findObjects(cryptoki, session, query) : [];
+  if (!isPlainId(label)) return found;
+  const ckaId = Buffer.from(label).toString('hex');
+  for (const handle of await findObjects(cryptoki, session, { ckaId, kind })) {
+    if (found.some((one) => one.equals(handle))) continue;
+    const stored = (await cryptoki.attribute(session, handle, CKA.LABEL))?.toString('utf8') ?? '';
+    if (stored === '' || stored === label) found.push(handle);
+  }
+  return found;
+}
+
 /** Throws KEY_MISSING_ON_TOKEN if no object matches, or KEY_UNUSABLE with the candidates if several do. */
 export async function findOne(
   cryptoki: AsyncCryptoki,
   session: SessionHandle,
   query: ObjectQuery,
+  profile: Profile,
 ): Promise<ObjectHandle> {
-  const [first, ...others] = await findObjects(cryptoki, session, query);
+  const [first, ...others] = await findNamed(cryptoki, session, query, profile);
   const asked = query.ckaId === undefined ? `label "${query.label}"` : `CKA_ID ${query.ckaId}`;
   if (first === undefined) {
     const kind = query.kind === 'private' ? 'secret' : 'private';
-    const isOther = (await findObjects(cryptoki, session, { ...query, kind })).length > 0;
+    const isOther = (await findNamed(cryptoki, session, { ...query, kind }, profile)).length > 0;
     const message = `no ${query.kind} key with ${asked}${isOther ? `, but a ${kind} key: it is for another purpose` : ''}`;
     throw new AdapterError('KEY_MISSING_ON_TOKEN', message, { performed: 'no' });
   }
@@ -224,7 +247,7 @@ export async function readAttributes(
   const typed = typedHmac(keyType);
   return {
     ckaId: ckaId.toString('hex'),
-    label: (await own(CKA.LABEL))?.toString('utf8') ?? '',
+    label: labelOf((await own(CKA.LABEL))?.toString('utf8') ?? '', ckaId.toString('hex'), profile),
     spec,
     usages,
     publicUsages: usages.filter((usage) => !powers.includes(usage)),

@@ -43,7 +43,12 @@ export async function importWrapped(
   const given = request.publicKey === undefined ? undefined : readMaterial(request.publicKey);
   checkPublicKey(object, given);
   return await objects.inSession(async (session) => {
-    const unwrapping = await findOne(objects.cryptoki, session, { ckaId: request.unwrappingKeyId, kind });
+    const unwrapping = await findOne(
+      objects.cryptoki,
+      session,
+      { ckaId: request.unwrappingKeyId, kind },
+      objects.profile,
+    );
     return await objects.create(session, object, 'unwrapped', async () => {
       const template = isSecret(object.spec)
         ? secretTemplate(object, 'permanent', objects.profile, 'unwrapped')

@@ -2,9 +2,10 @@
 
 import { isDeepStrictEqual } from 'node:util';
 import { SerialWork } from '../../../broker/common/serial-work.ts';
-import { AdapterError, type ObjectAttributes, type ObjectQuery } from '../../adapter.ts';
+import { AdapterError, type ObjectAttributes, type ObjectPage, type ObjectQuery } from '../../adapter.ts';
 import { CkrError, type ObjectHandle, type SessionHandle } from '../cryptoki/cryptoki.ts';
 import { Turns } from '../cryptoki/turns.ts';
+import { labelOf } from '../objects/labels.ts';
 import { type Listing, listKeys } from '../objects/listing.ts';
 import { refusal } from '../objects/new-objects.ts';
 import { findOne } from '../objects/objects.ts';
@@ -12,6 +13,7 @@ import type { TokenObjects } from '../objects/token-objects.ts';
 import { type Connection, isSessionEnded, KeyLocation } from '../sessions/connection.ts';
 import type { PooledSession } from '../sessions/session-pool.ts';
 import type { WorkerSession } from '../sessions/worker-session.ts';
+import { walkObjects } from './object-walk.ts';
 import type { RequestDispatcher } from './request-dispatcher.ts';
 
 /** The share of the pool that look-ups may hold. The rest serves key use even while they wait for a key generation. */
@@ -129,8 +131,18 @@ export class KeyLookups {
     return result;
   }
 
+  /** Returns the next page of the token's objects. */
+  async list(cursor: string): Promise<ObjectPage> {
+    const { cryptoki, profile } = this.#objects;
+    const page = await this.inSession((session) =>
+      walkObjects(cryptoki, session, cursor, this.#connection.epoch),
+    );
+    const objects = page.objects.map((one) => ({ ...one, label: labelOf(one.label, one.ckaId, profile) }));
+    return { ...page, objects };
+  }
+
   async #find(session: SessionHandle, query: ObjectQuery, given: Uint8Array | undefined): Promise<Found> {
-    const handle = await findOne(this.#objects.cryptoki, session, query);
+    const handle = await findOne(this.#objects.cryptoki, session, query, this.#objects.profile);
     return { handle, attributes: await this.#objects.read(session, handle, query.kind, given) };
   }
 

@@ -4,6 +4,7 @@ import type { Agent, IncomingMessage } from 'node:http';
 import type { Duplex } from 'node:stream';
 import type { UsageApi } from '../../adapter.ts';
 import type { TokenCounters } from '../../protocol/worker-frames.ts';
+import { isPlainId } from '../objects/labels.ts';
 import type { Pin } from '../sessions/login.ts';
 
 /** Below the broker's wait for a reading. */
@@ -13,7 +14,6 @@ const IDLE_MS = 1000;
 const MAX_BODY_BYTES = 65_536;
 const MAX_COUNT = 2 ** 48;
 const REFUSED = 'the NetHSM refused the passphrase: it has changed, or the device cannot read its database';
-const PLAIN_ID = /^[A-Za-z0-9][\w.-]{0,127}$/;
 
 /**
  * Every credential that can read a counter can also use the key, so this runs in the worker, with its PIN. Each request
@@ -117,7 +117,7 @@ function pinnedAgent({ url, fingerprints }: UsageApi): Agent {
 function keyIdOf(ckaId: string): string {
   const id = Buffer.from(ckaId, 'hex');
   const text = id.toString('latin1');
-  return PLAIN_ID.test(text) ? text : `0---${id.toString('hex').toUpperCase()}`;
+  return isPlainId(text) ? text : `0---${id.toString('hex').toUpperCase()}`;
 }
 
 async function bodyOf(response: IncomingMessage): Promise<string> {

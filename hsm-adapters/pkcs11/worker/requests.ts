@@ -14,7 +14,6 @@ import type { Turns } from '../cryptoki/turns.ts';
 import type { Administration } from '../objects/administration.ts';
 import type { Connection } from '../sessions/connection.ts';
 import type { KeyLookups } from './key-lookups.ts';
-import { walkObjects } from './object-walk.ts';
 import type { RequestDispatcher } from './request-dispatcher.ts';
 
 /** A frame that is too short throws, which terminates the worker. `protocol/worker-frames.ts` has the layouts. */
@@ -153,9 +152,7 @@ export function administer(payload: Buffer, parts: AdministrationParts): Promise
     case 'release':
       return lookups.inOrder(request.ref, async () => admission.release(request.ref));
     case 'list':
-      return lookups.inSession((session) =>
-        walkObjects(parts.calls, session, request.cursor, parts.connection.epoch),
-      );
+      return lookups.list(request.cursor);
     case 'narrow':
       return changes.run(async () => ({
         changed: await administration.narrow(request.query, request.purpose),

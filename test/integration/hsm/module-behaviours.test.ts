@@ -15,7 +15,7 @@ import type { ProfileOverrides } from '../../../hsm-adapters/profiles/profile.ts
 import { soon } from '../../conformance/adapters/module-under-test.ts';
 import { catalogIn } from '../../fakes/cluster/stores.ts';
 import { MODULE } from '../../fakes/instance/instance-tokens.ts';
-import { NEWER_MODULES, type Switches, VENDORS, VendorModule } from '../../fakes/vendor-module.ts';
+import { NETHSM_3, NEWER_MODULES, type Switches, VENDORS, VendorModule } from '../../fakes/vendor-module.ts';
 import { countObjects, createToken, type ExistingKey } from '../../fakes/vendor-token.ts';
 import { becomes, KeyUseUnderLoad, openWorker } from '../../fault/tokens/harness.ts';
 
@@ -111,6 +111,8 @@ it.each([
   ['yubihsm', '2.8', NEWER_MODULES.yubihsm, YUBIHSM, 2, 40],
   ['nethsm', '2.0', VENDORS.nethsm, CURVES, 16, 16],
   ['nethsm', '2.2', NEWER_MODULES.nethsm, CURVES, 16, 16],
+  ['nethsm', '3.0 on software 4', NETHSM_3.software4, ['ES256'], 16, 16],
+  ['nethsm', '3.0 on software 5', NETHSM_3.software5, ['ES256'], 16, 16],
 ])(
   'creates, rotates, lists and destroys each type of key on a simulated %s module of version %s',
   async (profile, _, switches, algorithms, idBytes, labelBytes) => {
@@ -136,6 +138,25 @@ it('destroys a Cloud KMS key, whose public key object cannot be destroyed', asyn
 });
 
 describe('CKA_ID and label handling', () => {
+  it('knows a NetHSM key by its label, or else by its ID, also after an upgrade of the module', async () => {
+    const long = 'x'.repeat(40);
+    const key = (id: string, label = '') => ({ ...existing('ec', id), label });
+    const keys = [key('tls'), key(long), key('other', 'named'), key('twin'), key('second', 'twin')];
+    const { device, token, list } = await start('nethsm', NEWER_MODULES.nethsm, { keys });
+    const find = async (label: string) => {
+      const found = await token.administration.bind(REF, { label, kind: 'private' });
+      return [Buffer.from(found.ckaId, 'hex').toString(), found.label];
+    };
+    for (const switches of [NEWER_MODULES.nethsm, NETHSM_3.software5]) {
+      device.set(switches);
+      for (const id of ['tls', long]) expect(await find(id)).toEqual([id, id]);
+    }
+    expect(await find('named')).toEqual(['other', 'named']);
+    await expect(find('other')).rejects.toMatchObject({ reason: 'KEY_MISSING_ON_TOKEN' });
+    await expect(find('twin')).rejects.toThrow('2 private keys');
+    expect((await list()).map(({ label }) => label).sort()).toEqual(['named', 'tls', 'twin', 'twin', long]);
+  });
+
   it.each(['yubihsm', 'nethsm'] as const)(
     'the HSM profile %s finds a key whose CKA_ID is 16 binary bytes, the format that Lastmile 0.2.0 used',
     async (profile) => {
@@ -151,9 +172,8 @@ describe('CKA_ID and label handling', () => {
   it.each([
     [{ idFormat: 'binary' }, VENDORS.nethsm],
     [{ idFormat: 'binary', idBytes: 64 }, NEWER_MODULES.nethsm],
-    [{ labelFormat: 'text', maxLabelBytes: 63 }, NEWER_MODULES.nethsm],
   ] as const)(
-    'reports OPERATION_UNSUPPORTED when NetHSM rejects the CKA_ID or label produced by the overrides %j',
+    'reports OPERATION_UNSUPPORTED when NetHSM rejects the CKA_ID produced by the overrides %j',
     async (overrides, switches) => {
       const { create, token } = await start('nethsm', switches, { overrides });
       await expect(create(LONG_NAME)).rejects.toMatchObject({
