@@ -116,7 +116,7 @@ it('one direct signature raises `around-the-broker`, also with a retired version
 
 it('a power cut is a gap, and the next direct signature is detected again', async () => {
   await operator.run(`keys create payments/cut ${CREATE}`);
-  device.saveCounters();
+  await device.saveCounters();
   await sign('payments/cut');
   expect(await reconcile()).toMatchObject(CLEAN);
   device.cutPower();
@@ -130,6 +130,14 @@ it('a power cut is a gap, and the next direct signature is detected again', asyn
   expect((await reconcile()).findings).toMatchObject([{ kind: 'around-the-broker', count: '1' }]);
   await operator.run('audit acknowledge a --reason journey');
   expect(await reconcile()).toMatchObject(CLEAN);
+});
+
+it('a use during the hourly save is a gap, and does not cover the next direct signature', async () => {
+  await device.saveCounters(() => sign('payments/cut'));
+  expect(await reconcile()).toMatchObject({ findings: [], problems: [expect.stringContaining('gap')] });
+  await signDirectly('payments/cut#1');
+  expect((await reconcile()).findings).toMatchObject([{ kind: 'around-the-broker', count: '1' }]);
+  await operator.run('audit acknowledge a --reason journey');
 });
 
 it('no counter is read while logins are held', async () => {

@@ -9,6 +9,8 @@ import type { KeyAccount, TallySnapshots } from './key-account.ts';
 import { resultWithin } from './waiting.ts';
 
 const COUNTERS_MS = 5000;
+/** After its hourly save, a NetHSM can report the counts of the save before from a cache, for up to ten seconds. */
+export const STALE_COUNTER_MS = 11_000;
 
 /** The public part of a `TokenAccount` that the reader uses. */
 interface Token {
@@ -45,12 +47,19 @@ export class CounterReader {
   readonly #batches = new CounterBatches();
   /** The CKA_ID and id of each destroyed version that the token no longer has, whose counter is not asked for again. */
   readonly #gone = new Set<string>();
-  /** True once a counter has fallen in this reading. One power cut is one gap, however many keys it concerns. */
+  /** When each API counter that may only be stale was first too low, by CKA_ID. */
+  readonly #lowSince = new Map<string, number>();
+  /** True once this reading has found lost counts. One power cut is one gap, however many keys it concerns. */
   #hasLostCounts = false;
 
   constructor(token: Token, ledger: Ledger) {
     this.#token = token;
     this.#ledger = ledger;
+  }
+
+  /** True if a reading after `STALE_COUNTER_MS` must decide whether counts were lost. */
+  get hasLowCounter(): boolean {
+    return this.#lowSince.size > 0;
   }
 
   /**
@@ -64,6 +73,8 @@ export class CounterReader {
     /** True for an object that the token does not have. */
     const uncounted = new Map<string, boolean>();
     this.#hasLostCounts = false;
+    const wasLow = new Map(this.#lowSince);
+    this.#lowSince.clear();
     const batches = this.#batches.plan(source, all, (ckaId) => this.#token.meter.of(ckaId), isOnDemand);
     for (const { ckaIds, needsPause } of batches) {
       const mayBeGone = ckaIds.filter((ckaId) => !this.#isExpected(ckaId));
@@ -75,23 +86,26 @@ export class CounterReader {
       for (const ckaId of ckaIds) {
         const counter = taken.counters.get(ckaId);
         if (counter === undefined) uncounted.set(ckaId, taken.absent.has(ckaId));
-        else this.#compareCounter(source, ckaId, counter, cutOf(ckaId));
+        else if (source === 'api') this.#compareApiCounter(ckaId, counter, cutOf(ckaId), wasLow.get(ckaId));
+        else this.#compareAttribute(ckaId, counter, cutOf(ckaId));
       }
     }
     return this.#endReading(uncounted, all.length);
   }
 
   #endReading(uncounted: ReadonlyMap<string, boolean>, asked: number): string | undefined {
-    // The gap also explains the counters that lost too few uses to fall.
-    for (const ckaId of this.#hasLostCounts ? this.#ledger.versions.keys() : []) {
-      this.#token.account(ckaId).writeOff();
-    }
     // A version may have been destroyed during the reading.
     this.#ledger.listKeys();
     const without = [...uncounted].flatMap(([ckaId, isAbsent]) => this.#noteUncounted(ckaId, isAbsent));
     if (without.length > 0 && uncounted.size === asked) throw new Error('no key has that counter');
-    if (without.length === 0) return undefined;
+    if (without.length === 0) return this.#lowProblem();
     return `cannot be detected for keys without a counter: ${without.length}, such as ${without[0]}`;
+  }
+
+  #lowProblem(): string | undefined {
+    const [ckaId] = this.#lowSince.keys();
+    if (ckaId === undefined) return undefined;
+    return `the counter of ${this.#ledger.versions.get(ckaId)?.id} is too low, and the next reading decides whether it lost uses`;
   }
 
   /** Returns the version's id if it should have had a counter, and nothing if it is rightly absent. */
@@ -114,27 +128,45 @@ export class CounterReader {
     return this.#objectOf(version) !== undefined;
   }
 
-  #compareCounter(source: CounterSource, ckaId: string, counter: number, cut: TallySnapshots): void {
-    const account = this.#token.account(ckaId);
-    const previous = account.counter ?? (this.#isCountedFromZero(ckaId) ? 0 : undefined);
-    const counted = counter - (previous ?? counter);
-    if (counted < 0) this.#counterFell(source, ckaId);
-    if (counted < 0 || previous === undefined) account.takeBaseline();
-    account.counter = counter;
-    this.#ledger.compare(ckaId, Math.max(0, counted), cut);
+  /** No cause is known for a fall of a counter in a key's attribute. */
+  #compareAttribute(ckaId: string, counter: number, cut: TallySnapshots): void {
+    if (this.#hasFallen(ckaId, counter)) this.#ledger.countBroken(ckaId);
+    this.#compareCounter(ckaId, counter, cut);
   }
 
-  /** A NetHSM saves its counters only once an hour. No such cause is known for a counter in a key's attribute. */
-  #counterFell(source: CounterSource, ckaId: string): void {
-    if (source !== 'api') {
-      this.#ledger.countBroken(ckaId);
+  /**
+   * A NetHSM loses uses in a power cut and during its hourly save, and never counts them later. They are written off, or
+   * they would cover as many bypasses. But writing off a stale count would make a finding of its return.
+   */
+  #compareApiCounter(ckaId: string, counter: number, cut: TallySnapshots, lowSince = cut.now): void {
+    const account = this.#token.account(ckaId);
+    const hasFallen = this.#hasFallen(ckaId, counter);
+    if (!hasFallen) this.#compareCounter(ckaId, counter, cut);
+    if (!hasFallen && account.behind === 0) return;
+    if (cut.now - lowSince < STALE_COUNTER_MS) {
+      this.#lowSince.set(ckaId, lowSince);
       return;
     }
+    if (hasFallen) this.#compareCounter(ckaId, counter, cut);
+    account.writeOff();
     if (this.#hasLostCounts) return;
     this.#hasLostCounts = true;
     this.#token.noteGap(
-      `the counter of ${this.#ledger.versions.get(ckaId)?.id} fell, as after a power cut or a restore`,
+      `the counter of ${this.#ledger.versions.get(ckaId)?.id} lost uses, as in a power cut, a restore or the hourly save`,
     );
+  }
+
+  #hasFallen(ckaId: string, counter: number): boolean {
+    return counter < (this.#token.account(ckaId).counter ?? 0);
+  }
+
+  #compareCounter(ckaId: string, counter: number, cut: TallySnapshots): void {
+    const account = this.#token.account(ckaId);
+    const previous = account.counter ?? (this.#isCountedFromZero(ckaId) ? 0 : undefined);
+    const counted = counter - (previous ?? counter);
+    if (counted < 0 || previous === undefined) account.takeBaseline();
+    account.counter = counter;
+    this.#ledger.compare(ckaId, Math.max(0, counted), cut);
   }
 
   /** True for an object that the broker generated after counting began, so that its first reading hides no use. */

@@ -323,10 +323,45 @@ describe('counters from a NetHSM', () => {
     await round();
     await broker.use();
     broker.worker.counters = { aa: 7, bb: 0, ff: 2 };
-    const gap = expect.stringMatching(/has a gap, .*: the counter of ff#1 fell[^;]*$/);
+    const gap = expect.stringMatching(/has a gap, .*: the counter of aa#1 lost uses[^;]*$/);
     expect(await round()).toEqual([gap]);
     broker.worker.counters = { aa: 8, bb: 1, ff: 2 };
     expect(await round()).toEqual(['around-the-broker aa 1', 'around-the-broker bb 1', gap]);
+  });
+
+  it('uses that the hourly save lost are a gap, and do not cover a later bypass', async () => {
+    await broker.use();
+    await broker.use();
+    broker.worker.counters['aa'] = 8;
+    const gap = expect.stringMatching(/has a gap, .*: the counter of aa#1 lost uses[^;]*$/);
+    expect(await round()).toEqual([gap]);
+    broker.worker.counters['aa'] = 9;
+    expect(await round()).toEqual(['around-the-broker aa 1', gap]);
+  });
+
+  it.each([2, 7])('a counter that is briefly %i instead of 8 is no gap and no finding', async (stale) => {
+    await broker.use();
+    broker.worker.counters['aa'] = stale;
+    sleep.mockImplementationOnce(async (ms) => {
+      fixture.clock.advance(ms);
+      broker.worker.counters['aa'] = 8;
+    });
+    expect(await round()).toEqual([]);
+    broker.worker.counters['aa'] = 8;
+    expect(await round()).toEqual([]);
+    // The next dip gets its own second reading.
+    broker.worker.counters['aa'] = 2;
+    sleep.mockImplementationOnce(async () => void Object.assign(broker.worker.counters, { aa: 8 }));
+    expect(await round()).toEqual([]);
+  });
+
+  it('does not pass a round in which a counter fell too late for a second reading', async () => {
+    broker.worker.counters['aa'] = 2;
+    sleep.mockImplementationOnce(async (ms) => {
+      fixture.clock.advance(ms);
+      broker.worker.counters = { aa: 7, ff: 2 };
+    });
+    expect(await round()).toEqual([expect.stringContaining('the counter of ff#1 is too low')]);
   });
 
   it.each([

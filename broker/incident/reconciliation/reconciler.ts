@@ -9,6 +9,7 @@ import type { Log } from '../../common/telemetry/log.ts';
 import type { KeyCatalog } from '../../keys/key-catalog.ts';
 import { isDestroyedOrDestroying } from '../../keys/key-state.ts';
 import type { ReconciliationConfig } from './config.ts';
+import { STALE_COUNTER_MS } from './counter-reader.ts';
 import { callsOfSelfTest, callsOfUse, type OnCalls } from './entry-calls.ts';
 import { type Finding, findingEntry, lastRecord, recordEntries, stateOf } from './records.ts';
 import { TokenAccount } from './token-account.ts';
@@ -133,6 +134,7 @@ export class Reconciler {
       await this.#compareWorkers(WORKER_MS);
       await this.#compareTokens([...this.#accounts.values()], isOnDemand);
       await this.#awaitCollectors();
+      await this.#rereadLowCounters(isOnDemand);
       if (this.#closing.signal.aborted) return;
       await this.#record('round');
       this.#roundAt = this.#now();
@@ -253,9 +255,22 @@ export class Reconciler {
     for (let rereads = 0; rereads < REREADS && !this.#closing.signal.aborted; rereads++) {
       const waiting = [...this.#accounts.values()].filter((account) => account.awaitsHeartbeat(firstReadAt));
       if (waiting.length === 0) return;
-      await (this.#options.sleep?.(REREAD_MS) ?? sleep(REREAD_MS, undefined, { ref: false }));
+      await this.#sleep(REREAD_MS);
       await this.#compareTokens(waiting);
     }
+  }
+
+  /** Lets one round tell lost counts from stale ones. */
+  async #rereadLowCounters(isOnDemand: boolean): Promise<void> {
+    const low = [...this.#accounts.values()].filter((account) => account.hasLowCounter);
+    if (low.length === 0) return;
+    // A timer can fire a little early.
+    await this.#sleep(STALE_COUNTER_MS + 100);
+    await this.#compareTokens(low, isOnDemand);
+  }
+
+  #sleep(ms: number): Promise<void> {
+    return this.#options.sleep?.(ms) ?? sleep(ms, undefined, { ref: false });
   }
 
   async #compareWorkers(limitMs: number): Promise<void> {

@@ -152,6 +152,10 @@ export class TokenAccount {
     return this.#collector.isBehind(at);
   }
 
+  get hasLowCounter(): boolean {
+    return this.source === `counter ${counterName('api')}` && this.#counters.hasLowCounter;
+  }
+
   /** Describes the unacknowledged gaps in the token's count, if any. */
   get gap(): string | undefined {
     return describeGaps(this.#gaps.open);

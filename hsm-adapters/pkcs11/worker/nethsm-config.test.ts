@@ -55,3 +55,24 @@ it.each([
   expect(problemOf(text)).toBeUndefined();
   expect(problemOf(text, { user: 'admin' })).toContain('`usage_api.user`');
 });
+
+const OTHER_SLOT =
+  '  - label: other\n    instances: [{ url: "https://b/api/v1" }, { url: "https://c/api/v1" }]\n';
+
+it.each([
+  `${SLOT}      - url: https://second/api/v1`,
+  SLOT.replace(
+    /instances:.*/s,
+    '"instances": [{"url":"https://second/api/v1"},{"url":"https://hsm/api/v1"}]',
+  ),
+  SLOT + OTHER_SLOT.replace('https://c', 'https://hsm'),
+  `${SLOT.replace('slots:\n', 'slots:\n  - instances: [&second { url: "https://b" }]\n')}      - *second`,
+  `${SLOT.replace('- url', '- &first\n        url')}  - instances: [*first, { url: "https://b" }]`,
+])('refuses a device that may share a slot with another instance: %j', (text) => {
+  expect(problemOf(text)).toContain('`instances`');
+});
+
+it('accepts several instances in a slot for other devices', () => {
+  expect(problemOf(SLOT + OTHER_SLOT)).toBeUndefined();
+  expect(problemOf(SLOT.replace('slots:\n', `slots:\n${OTHER_SLOT}`))).toBeUndefined();
+});

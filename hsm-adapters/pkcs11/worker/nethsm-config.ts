@@ -3,6 +3,9 @@
 import fs from 'node:fs';
 import type { UsageApi } from '../../adapter.ts';
 
+/** Such an item can be an instance that is defined elsewhere. */
+const ALIAS_IN_LIST = /(?:\s-\s|[[,])\s*\*[\w-]+\s*(?:[,\]]|$)/m;
+
 /**
  * Returns why the counters must not be read, if there is a reason. The file can hold an Administrator's passphrase, so
  * only the worker reads it, and no message quotes it. Call it before dropping the permission to read files.
@@ -19,13 +22,22 @@ export function moduleConfigProblem({ url, user, moduleConfig }: UsageApi): stri
     return "the module's configuration sets `retries`, so one call can count twice: remove it, and swap the module";
   }
   // The passphrase goes only where the module sends it, and a mistyped user cannot look like a wrong PIN.
-  if (!valuesOf('url', text).map(withoutFinalSlash).includes(withoutFinalSlash(url))) {
-    return "`usage_api.url` is not a `url` in the module's configuration";
+  const slots = urlsBySlot(text).filter((urls) => urls.includes(withoutFinalSlash(url)));
+  if (slots.length === 0) return "`usage_api.url` is not a `url` in the module's configuration";
+  if (slots.some((urls) => urls.length > 1) || ALIAS_IN_LIST.test(text)) {
+    return 'the slot has several `instances` or a YAML alias for one, and each device counts only its own uses: list one instance, or do not reconcile this token';
   }
   if (!operatorsOf(text).includes(user)) {
     return "`usage_api.user` is not a `username` under `operator` in the module's configuration";
   }
   return undefined;
+}
+
+/** Each slot has one `instances`, and only an instance has a `url`. */
+function urlsBySlot(text: string): string[][] {
+  return text
+    .split(/(?<=^|[\s{,])["']?instances["']?\s*:/)
+    .map((section) => valuesOf('url', section).map(withoutFinalSlash));
 }
 
 /** Only `operator` and `administrator` have a `username`, so each belongs to the nearest of those keys before it. */

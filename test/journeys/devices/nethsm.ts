@@ -142,9 +142,11 @@ export class NetHsm extends MockDevice {
     return this.#keys.get(id)!.key;
   }
 
-  /** Saves the counters, as the device does every hour and before an orderly reboot. */
-  saveCounters(): void {
+  /** Saves the counters, as the device does every hour and before an orderly reboot. Uses `during` the write are lost. */
+  async saveCounters(during?: () => Promise<unknown>): Promise<void> {
     for (const stored of this.#keys.values()) stored.saved = stored.operations;
+    await during?.();
+    for (const stored of this.#keys.values()) stored.operations = stored.saved;
   }
 
   /** Loses the uses since the counters were saved. */
