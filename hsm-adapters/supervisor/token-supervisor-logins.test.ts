@@ -71,12 +71,16 @@ describe('a device that never locks a user out', () => {
   });
 
   test.each([
-    ['rejected', 'ready'],
-    ['accepted', 'blocked'],
-  ])('is known by the serial `unknown` only if it accepts the PIN: %s, then %s', async (outcome, state) => {
+    [['rejected'], 'ready'],
+    [['rejected', 'accepted'], 'ready'],
+    [['rejected', 'accepted', 'accepted'], 'blocked'],
+    [['accepted'], 'blocked'],
+  ])('keeps the serial `unknown` only if no outage explains it: %j, then %s', async (outcomes, state) => {
     const supervised = openToken({ config });
-    await logsIn(supervised, outcome, { serial: 'unknown' });
-    supervised.timers.advance(2000);
+    for (const outcome of outcomes) {
+      expect(await logsIn(supervised, outcome, { serial: 'unknown' })).toBe(true);
+      supervised.timers.advance(2000);
+    }
     await logsIn(supervised, 'accepted');
     expect(supervised.token.state).toBe(state);
   });

@@ -670,10 +670,18 @@ class TokenSupervisor implements PinChanger {
   #readLogin(payload: Buffer): { readonly outcome: LoginOutcome | 'error'; readonly code: string } {
     const { outcome, ckr, why } = readLoginOutcome(payload);
     const code = [ckr, why].filter((part) => part !== undefined).join(', ') || 'no code';
-    if (outcome === 'accepted') this.#backoff?.accepted();
-    if (outcome !== 'rejected' || this.#backoff === undefined) return { outcome, code };
-    this.#backoff.refused(`login failed (${code})`, this.#timers.now());
-    return { outcome: 'deferred', code };
+    if (this.#backoff === undefined) return { outcome, code };
+    if (outcome === 'rejected') {
+      this.#backoff.refused(`login failed (${code})`, this.#timers.now());
+      return { outcome: 'deferred', code };
+    }
+    const endsOutage = outcome === 'accepted' && this.#backoff.accepted();
+    const lacksSerial = this.#gate.knownSerial === undefined;
+    if (!endsOutage || !lacksSerial) return { outcome, code };
+    // The device may still have barred the user with which the module reads the serial.
+    const cause = 'the token’s serial must be read again after an outage';
+    this.#backoff.pause(cause, this.#timers.now());
+    return { outcome: 'deferred', code: cause };
   }
 
   /** Each request to the `UsageApi` carries the PIN, so whatever stops a login stops it too. */
