@@ -87,19 +87,24 @@ export async function setPin(
     ),
   );
   if (withNext.isAccepted) return undefined;
-  const isRejected = (await ledger.lookup(serial, next)) === 'rejected';
-  if (isRejected || (await provesOldPin(token, () => tools.start(config, sameDevice))))
-    return `${why}; finding that out took one wrong login`;
+  if (await hasOldPin(token, row, tools, sameDevice)) return `${why}; finding that out took one wrong login`;
   throw new Error(
     `${why}, and which PIN the token has is not known: ${withNext.advice}; ${releaseHint(serial)}`,
   );
 }
 
-/** On a device that never locks, a refused login proves nothing, and a second guess costs nothing. */
-async function provesOldPin(token: SwappingToken, start: () => PinChanger): Promise<boolean> {
+/** Call after the next PIN has failed. False if that may have had another cause. */
+async function hasOldPin(
+  token: SwappingToken,
+  { serial, next }: PinRow,
+  tools: PinTools,
+  sameDevice: LoginCheck,
+): Promise<boolean> {
+  if ((await tools.ledger(token.name).lookup(serial, next)) === 'rejected') return true;
+  // On a device that never locks, a refused login proves nothing, and a second guess costs nothing.
   if (profileOf(token)?.login.neverLocks !== true) return false;
   await sleep(FIRST_LOGIN_PAUSE_MS);
-  return (await tryLogin(start())).isAccepted;
+  return (await tryLogin(tools.start(token.current.config, sameDevice))).isAccepted;
 }
 
 async function tryLogin(probe: PinChanger): Promise<{ isAccepted: boolean; advice: string | undefined }> {
