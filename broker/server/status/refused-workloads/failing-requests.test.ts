@@ -226,6 +226,16 @@ describe('overload of healthy tokens is no outage', () => {
     expectExcused(b.run(90, ...loads));
   });
 
+  test.each([1, 60])(
+    'a costlier key whose answers all come too late, after %i s of usual work',
+    (seconds) => {
+      const b = broker();
+      b.slow(20, 1);
+      b.run(seconds, USUAL);
+      expectExcused(b.run(90, { ...USUAL, key: 'new', factor: 20, expiry: 'CANCELLED' }));
+    },
+  );
+
   test('a flood that makes the broker deliver less', () => {
     const b = broker();
     b.run(30, USUAL, { who: 'other', rate: 1 });

@@ -5,6 +5,8 @@ import type { Work } from './token-pace.ts';
 
 /** A workload floods if it sends this many times its usual requests. That is more than its retries would add. */
 const FLOOD_FACTOR = 8;
+/** It also floods if its requests have become this many times as costly. One round teaches no more than that. */
+const COSTLIER_FACTOR = 2;
 /** `usual` is a mean of this many rounds. */
 const MEMORY_ROUNDS = 60;
 /** One round teaches at most twice the usual number or this many, so a flood takes long to become usual. */
@@ -35,6 +37,8 @@ export class UsualCaller {
   usual = 0;
   /** What it last asked of a token. */
   work: Work | undefined;
+  /** What one of its requests usually costs the tokens. */
+  #usualCostMs: number | undefined;
   #sent = 0;
   #served = 0;
   #faults = 0;
@@ -57,8 +61,10 @@ export class UsualCaller {
     this.#askedMs += work?.pace.costMs ?? 0;
     this.#sent++;
     if (outcome === 'excused') return;
-    if (outcome === 'served') this.#served++;
-    else if (outcome === 'overload') {
+    if (outcome === 'served') {
+      this.#served++;
+      this.#usualCostMs ??= work?.pace.costMs;
+    } else if (outcome === 'overload') {
       this.#overloads++;
       this.#overloaded = work;
     } else {
@@ -84,7 +90,11 @@ export class UsualCaller {
   /** @param rounds the number of the broker's healthy rounds, including this one */
   learn(rounds: number, isFounder: boolean): void {
     const limit = isFounder ? Infinity : Math.max(2 * this.usual, MAX_NEWCOMER_REQUESTS);
-    this.usual += (Math.min(this.#served, limit) - this.usual) / Math.min(rounds, MEMORY_ROUNDS);
+    const weight = 1 / Math.min(rounds, MEMORY_ROUNDS);
+    this.usual += weight * (Math.min(this.#served, limit) - this.usual);
+    const costMs = this.#askedMs / this.#sent;
+    const usualMs = this.#usualCostMs || costMs;
+    this.#usualCostMs = usualMs + weight * (Math.min(costMs, COSTLIER_FACTOR * usualMs) - usualMs);
   }
 
   startRound(): void {
@@ -97,9 +107,10 @@ export class UsualCaller {
     this.#overloaded = undefined;
   }
 
-  /** A workload that has no usual number yet cannot exceed it. */
+  /** True if it asks for more than the tokens are known to deliver, and for far more than usual. */
   #floods(round: Round): boolean {
-    if (this.usual === 0) return false;
-    return this.#sent > FLOOD_FACTOR * this.usual && this.#askedMs > round.ms;
+    if (this.#askedMs <= round.ms) return false;
+    if (this.usual > 0 && this.#sent > FLOOD_FACTOR * this.usual) return true;
+    return this.#askedMs / this.#sent > COSTLIER_FACTOR * (this.#usualCostMs || Infinity);
   }
 }
