@@ -5,6 +5,7 @@ import { incidentsOf, withCauses } from '../../../common/alarms/causes.ts';
 import { RepairedEffects } from '../repaired-effects.ts';
 import { FailingRequests, ROUND_MS } from './failing-requests.ts';
 import { outageAlarm } from './outage-alarm.ts';
+import { outcomeOf } from './outcome.ts';
 
 const STEP_MS = 5;
 const versions = new Map();
@@ -196,6 +197,23 @@ describe('slowed tokens', () => {
     expectExcused(b.run(60, { rate: 100, factor: 40, key: 'costly' }));
   });
 
+  test('are an outage if the load rises at the same time to what they could deliver before', () => {
+    const b = broker();
+    b.run(30, { rate: 1 });
+    b.slow();
+    expectOutage(b.run(40, USUAL));
+  });
+
+  test('are an outage although the very first request stalled', () => {
+    const b = broker();
+    b.slow(4000);
+    b.run(5, { rate: 0.1 });
+    b.heal();
+    b.run(5, { rate: 1 });
+    b.slow();
+    expectOutage(b.run(40, USUAL));
+  });
+
   test('are no outage for ten seconds in each minute', () => {
     const b = broker();
     for (let i = 0; i < 5; i++) {
@@ -226,15 +244,21 @@ describe('overload of healthy tokens is no outage', () => {
     expectExcused(b.run(90, ...loads));
   });
 
-  test.each([1, 60])(
-    'a costlier key whose answers all come too late, after %i s of usual work',
-    (seconds) => {
-      const b = broker();
-      b.slow(20, 1);
-      b.run(seconds, USUAL);
-      expectExcused(b.run(90, { ...USUAL, key: 'new', factor: 20, expiry: 'CANCELLED' }));
-    },
-  );
+  test('a costlier key whose answers all come too late', () => {
+    const b = broker();
+    const costly = { key: 'costly', factor: 20 };
+    b.slow(20, 1);
+    b.run(300, USUAL, { ...costly, rate: 0.2 });
+    expectExcused(b.run(90, { ...USUAL, ...costly, expiry: 'CANCELLED' }));
+  });
+
+  test("another workload's costly requests", () => {
+    const b = broker();
+    const batch = { who: 'batch', key: 'costly', factor: 20 };
+    b.slow(20, 1);
+    b.run(30, USUAL, { ...batch, rate: 0.2 });
+    expectExcused(b.run(90, USUAL, { ...batch, rate: 20 }));
+  });
 
   test('a flood that makes the broker deliver less', () => {
     const b = broker();
@@ -245,6 +269,12 @@ describe('overload of healthy tokens is no outage', () => {
 });
 
 describe('errors', () => {
+  test('an answer that comes after its caller has left at the deadline is a failure', () => {
+    const late = { reason: undefined, cause: undefined, hasWork: true, isCancelled: true };
+    expect(outcomeOf({ ...late, isExpired: true })).toBe('overload');
+    expect(outcomeOf({ ...late, isExpired: false })).toBe('excused');
+  });
+
   test.each([
     ['INTERNAL', undefined, 'internal'],
     ['TOKEN_UNREACHABLE', undefined, 'tokens'],
