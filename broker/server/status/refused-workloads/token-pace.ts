@@ -38,11 +38,13 @@ class Pace {
   #busyAtResult = 0;
 
   begin(now: number): void {
-    if (this.#pending++ === 0) this.#busySince = now;
+    if (this.#pending === 0) this.#busySince = now;
+    this.#pending += 1;
   }
 
   end(now: number): void {
-    if (--this.#pending === 0) this.#busyMs += now - this.#busySince;
+    this.#pending -= 1;
+    if (this.#pending === 0) this.#busyMs += now - this.#busySince;
   }
 
   busyMs(now: number): number {
