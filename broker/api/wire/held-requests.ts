@@ -5,7 +5,10 @@ import type { ConnectedPeer } from '../../identity/caller.ts';
 import { bytesOf, type IncomingRequest } from './handler.ts';
 import { type Reply, type Router, refuse } from './router.ts';
 
-export type Routing = Pick<Router, 'opened' | 'noteClient' | 'closed' | 'handle' | 'cancel' | 'endWait'>;
+export type Routing = Pick<
+  Router,
+  'opened' | 'isOutside' | 'noteClient' | 'closed' | 'handle' | 'cancel' | 'endWait'
+>;
 
 const MAX_BYTES_PER_WORKLOAD = 16 << 20;
 const MAX_BYTES = 128 << 20;
@@ -21,6 +24,11 @@ export class HeldRequests implements Routing {
 
   opened(connection: number, caller: ConnectedPeer): void {
     this.#callers.set(connection, caller);
+  }
+
+  /** The policy is not active yet. */
+  isOutside(): boolean {
+    return false;
   }
 
   noteClient(connection: number, client: string): void {

@@ -364,6 +364,14 @@ describe("a copy outside its workload's networks", () => {
     expect(others.flatMap(({ sent }) => sent)).toEqual([{ ok: 'done' }, { ok: 'done' }]);
   });
 
+  it('is reported to handlers and to the gateway', async () => {
+    handler = async (_caller, call) => Buffer.from(String(call.isOutside));
+    const answers = [ask('Sign', new Uint8Array(1), 8), ask('Sign')];
+    await Promise.all(answers.map(({ arrived }) => arrived));
+    expect(answers.flatMap(({ sent }) => sent)).toEqual([{ ok: 'true' }, { ok: 'false' }]);
+    expect([8, CONNECTION, 99].map((one) => router.isOutside(one, undefined))).toEqual([true, false, false]);
+  });
+
   it("neither queues nor throttles the original's requests behind its own", async () => {
     vi.useFakeTimers({ toFake: ['performance', 'setTimeout', 'clearTimeout'] });
     onTestFinished(() => void vi.useRealTimers());

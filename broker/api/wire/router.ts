@@ -1,6 +1,7 @@
 /** Routes the requests of all connections to their handlers and converts the outcomes to gRPC statuses. */
 
 import { TransientMap } from '../../../hsm-adapters/processes/transient-map.ts';
+import { shareName } from '../../../policy/names/share.ts';
 import type { AuditLog } from '../../audit/entry/entry.ts';
 import { asFailure, brokerShuttingDown, Failure } from '../../common/errors/failure.ts';
 import type { Log } from '../../common/telemetry/log.ts';
@@ -95,6 +96,7 @@ interface OpenRequest {
   readonly id: string;
   /** The name under which the request is queued, counted and throttled. */
   readonly share: string;
+  readonly isOutside: boolean;
   readonly method: Method;
   readonly request: IncomingRequest;
   readonly reply: Reply;
@@ -134,6 +136,12 @@ export class Router {
   /** Registers a connection whose chain the broker has verified or found to be a single self-signed certificate. */
   opened(connection: number, caller: ConnectedPeer): void {
     this.#callers.set(connection, caller);
+  }
+
+  /** True if the peer is outside its workload's networks. `attested` is the ID of a self-signed connection. */
+  isOutside(connection: number, attested: string | undefined): boolean {
+    const connected = this.#callers.get(connection);
+    return connected !== undefined && this.#isOutside(attested ?? callerName(connected), connected);
   }
 
   noteClient(connection: number, client: string): void {
@@ -224,8 +232,10 @@ export class Router {
     const id = authentication
       ? callerName(authentication.caller ?? connected)
       : queueNameBeforeProof(this.#options, connected, request);
-    reply.trace?.admit(this.#options.tracer, id, method);
-    const share = this.#shareOf(id, connected, method);
+    // Roles have no networks.
+    const isOutside = FOR_WORKLOADS.has(method.service) && this.#isOutside(id, connected);
+    const share = shareName(id, isOutside);
+    reply.trace?.admit(this.#options.tracer, share, method);
     const size = bytesOf(request);
     if (!this.#workloads.tryReserve(share, size, method)) {
       refuse(reply, new Failure('BUSY', 'too much request data is pending: slow down and try again'));
@@ -235,6 +245,7 @@ export class Router {
     const own: OpenRequest = {
       id,
       share,
+      isOutside,
       method,
       request,
       reply,
@@ -262,10 +273,8 @@ export class Router {
     });
   }
 
-  /** Callers outside a workload's networks may hold a copy, so they get a share of their own. Roles have no networks. */
-  #shareOf(id: string, { peer }: ConnectedPeer, { service }: Method): string {
-    if (!FOR_WORKLOADS.has(service)) return id;
-    return this.#options.isOutsideNetworks?.(id, peer) === true ? `${id} elsewhere` : id;
+  #isOutside(id: string, { peer }: ConnectedPeer): boolean {
+    return this.#options.isOutsideNetworks?.(id, peer) === true;
   }
 
   #authenticate(connected: ConnectedPeer, request: IncomingRequest, method: Method): Authentication {
@@ -382,6 +391,7 @@ export class Router {
 
   #newCall(own: OpenRequest, deadline = own.request.deadline, traceparent?: string): Call {
     own.call = new Call(deadline, own.reply.trace?.ifSampled(traceparent));
+    own.call.isOutside = own.isOutside;
     if (this.#isHurried) own.call.hurry();
     if (own.method.service !== 'KeyUse') return own.call;
     own.call.onTokenWork = (operation) => {

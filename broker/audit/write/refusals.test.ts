@@ -59,6 +59,14 @@ describe("denials from outside a workload's networks", () => {
     expect(marks.sort()).toEqual([`${MALLORY} outside`, `${MALLORY} outside`, `${MALLORY} undefined`]);
   });
 
+  it.each(['Health.Check', 'Reflection.ServerReflectionInfo'])(
+    "use none of the owner's quota with %s",
+    async (operation) => {
+      for (let i = 0; i < 50; i++) await from('192.0.2.1', { kind: 'method', operation, key: `key/${i}` });
+      expect([log.isOverQuota(MALLORY), log.isOverQuota(MALLORY, '192.0.2.1:1')]).toEqual([false, true]);
+    },
+  );
+
   it("have their own quota, so that they cannot get the owner's connections closed", async () => {
     for (let i = 0; i < 50; i++) await from('192.0.2.1', { key: `key/${i}` });
     expect(log.size).toBeLessThan(25);

@@ -33,6 +33,8 @@ const HOUR_MS = 3_600_000;
 const MAX_EXTRA_CREDENTIALS = 4;
 const OTHER = '+';
 const CANARY = '!';
+/** Operations that workloads call, but whose refusals have the kind `method`, like those of roles. */
+const OPEN_TO_WORKLOADS = /^(?:Health|Reflection)\./;
 
 interface Kind {
   /** The first denial of this kind. */
@@ -146,8 +148,8 @@ export class RefusalCounter {
 
   /** Marks every refusal, whatever its reason, because a thief can choose the reason. Roles have no networks. */
   #markIfOutside(draft: EntryDraft): EntryDraft {
-    const { kind, subject, peer } = draft;
-    if (kind !== 'key-use' && kind !== 'attestation') return draft;
+    const { kind, subject, peer, operation } = draft;
+    if (kind !== 'key-use' && kind !== 'attestation' && !OPEN_TO_WORKLOADS.test(operation)) return draft;
     if (peer === undefined || wrongNetworkOf(draft) !== undefined) return draft;
     return this.#options.worksFrom(subject, hostOfPeer(peer)) ? draft : withWrongNetwork(draft, 'outside');
   }

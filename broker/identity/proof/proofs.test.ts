@@ -3,7 +3,7 @@
 import { generateKeyPairSync, randomUUID } from 'node:crypto';
 import * as fc from 'fast-check';
 import { EmbeddedJWK, jwtVerify, SignJWT } from 'jose';
-import { beforeEach, describe, expect, it } from 'vitest';
+import { beforeEach, describe, expect, it, onTestFinished, vi } from 'vitest';
 import { parseSpiffeId } from '../../../policy/names/spiffe-id.ts';
 import { type ProofContext, streamProof, unaryProof } from '../../client/proof/make-proof.ts';
 import { SealKey } from '../../client/proof/seal-key.ts';
@@ -288,6 +288,20 @@ describe("a response encrypted to the client's ephemeral key", () => {
     ])
       expect(ask(seal)).toMatchObject({ reason: 'PROOF_INVALID' });
   });
+});
+
+it("counts the proofs of a copy outside the networks apart from the original's", () => {
+  let isOutside = false;
+  proofs = new ProofVerifier(
+    () => BROKER,
+    () => now,
+    () => isOutside,
+  );
+  nonce = (send(unaryProof(proving('Sign', { nonce: undefined }), BODY)) as Failure).metadata['nonce'];
+  const add = vi.spyOn(ReplayCache.prototype, 'add');
+  onTestFinished(() => add.mockRestore());
+  for (isOutside of [false, true]) send(unaryProof(proving(), BODY));
+  expect(new Set(add.mock.calls.map(([share]) => share)).size).toBe(2);
 });
 
 it("the proof replay cache caps each workload's entries, keeps room for other workloads, and returns BUSY instead of evicting", () => {

@@ -1,6 +1,7 @@
 /** Verifies that a proof of possession is signed by the workload's key, meant for this broker, fresh and unused. */
 
 import { type KeyObject, randomBytes } from 'node:crypto';
+import { shareName } from '../../../policy/names/share.ts';
 import { Failure } from '../../common/errors/failure.ts';
 import type { Method } from '../../proto/methods.ts';
 import { proofDigest, SEALED_PATHS } from '../../proto/proof-format.ts';
@@ -42,10 +43,19 @@ function newReplayState(): {
 export class ProofVerifier {
   readonly #brokerId: () => string;
   readonly #now: () => number;
+  readonly #isOutside: (caller: Caller) => boolean;
   #replayState = newReplayState();
 
-  /** @param brokerId returns the broker's SPIFFE ID, which is the prefix of `htu` */
-  constructor(brokerId: () => string, now: () => number = Date.now) {
+  /**
+   * @param brokerId returns the broker's SPIFFE ID, which is the prefix of `htu`
+   * @param isOutside true if the caller is outside its workload's networks
+   */
+  constructor(
+    brokerId: () => string,
+    now: () => number = Date.now,
+    isOutside: (caller: Caller) => boolean = () => false,
+  ) {
+    this.#isOutside = isOutside;
     this.#brokerId = brokerId;
     this.#now = now;
   }
@@ -70,8 +80,9 @@ export class ProofVerifier {
     jtis.forgetExpired(now);
     streams.forgetExpired(now);
     const { spiffeId, credential } = caller.identity;
+    const share = shareName(spiffeId.id, this.#isOutside(caller));
     if (!method.streaming) {
-      const { seal } = this.#accept(spiffeId.id, key, request, method, now);
+      const { seal } = this.#accept(share, key, request, method, now);
       return seal === undefined
         ? { ...caller, isProven: true }
         : { ...caller, isProven: true, seal: sealerFor(seal) };
@@ -80,8 +91,8 @@ export class ProofVerifier {
     const name = proofDigest(`${request.credential ?? credential.sha256} ${request.proof}`);
     let stream = streams.get(name);
     if (stream === undefined) {
-      stream = new ProvenStream(this.#accept(spiffeId.id, key, request, method, now).jti, now);
-      streams.add(spiffeId.id, name, stream, stream.endsAt);
+      stream = new ProvenStream(this.#accept(share, key, request, method, now).jti, now);
+      streams.add(share, name, stream, stream.endsAt);
     }
     stream.accept(request.payload, key, now);
     return { ...caller, isProven: true };
@@ -89,7 +100,7 @@ export class ProofVerifier {
 
   /** Runs the checks of RFC 9449, section 4.3, and consumes the proof. */
   #accept(
-    workload: string,
+    share: string,
     key: KeyObject,
     { proof = '', credential, payload }: ProvenRequest,
     { path, streaming }: Method,
@@ -131,7 +142,7 @@ export class ProofVerifier {
         'PROOF_REPLAYED',
         'the proof has been used: create one with a new `jti` for each attempt',
       );
-    jtis.add(workload, jti, true, iat * 1000 + WINDOW_MS);
+    jtis.add(share, jti, true, iat * 1000 + WINDOW_MS);
     return claims;
   }
 }

@@ -25,6 +25,8 @@ export class Call implements CancelSignal, OperationContext {
   isEmergency = false;
   /** True if the request is one of a checksum list, whose job pins a key version only while it runs. */
   isOfList = false;
+  /** True if the caller is outside its workload's networks, and must not use the workload's own allowances. */
+  isOutside = false;
   /** The request's context, if it has a valid one. Otherwise `contextProblem` may say why it must be refused. */
   context: RequestContext | undefined;
   contextProblem: string | undefined;

@@ -65,6 +65,49 @@ async function ask(
 }
 const ids = (count: number): Buffer[] => Array.from({ length: count }, () => randomBytes(16));
 
+describe("a copy outside the workload's networks", () => {
+  const outside = (): Call => Object.assign(callFor(), { isOutside: true });
+  const ID = randomBytes(16);
+  const send = (call: Call, digest: string, isSecret: boolean, run: () => Promise<object>) =>
+    cache.once(
+      callerOf(),
+      call,
+      { id: ID, method: 'KeyUse.Sign', isSecret, digests: () => ({ digest }) },
+      run,
+    );
+  const denied = async (): Promise<object> => {
+    await Promise.resolve();
+    throw new Failure('POLICY_DENIED', 'outside');
+  };
+
+  test("has a sixteenth of the responses, and evicts none of the original's", async () => {
+    open({ perWorkload: 32 });
+    const own = ids(32);
+    for (const id of own) await ask(id);
+    for (const id of [...ids(40), ID]) await ask(id, { call: outside() });
+    expect(cache.size).toBe(34);
+    for (const id of [...own, ID]) expect(await ask(id)).toBe('answered');
+  });
+
+  test('cannot take a request id from the original while it is being denied', async () => {
+    open();
+    const copy = failureOf(send(outside(), 'B', false, denied));
+    expect(await ask(ID)).toBe('ran');
+    expect(await copy).toMatchObject({ reason: 'POLICY_DENIED' });
+  });
+
+  test("cannot use up the guesses at the original's secret request", async () => {
+    open();
+    const first = callFor();
+    await send(first, 'A', true, async () => {
+      release(first);
+      return { plaintext: 'secret' };
+    });
+    for (let i = 0; i < 5; i++) await failureOf(send(outside(), 'B', true, denied));
+    expect(await send(callFor(), 'A', true, denied)).toEqual({ plaintext: 'secret' });
+  });
+});
+
 describe('ResponseCache', () => {
   test("bounds each workload's responses, and evicts its oldest first", async () => {
     open({ perWorkload: 10 });

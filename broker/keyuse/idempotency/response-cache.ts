@@ -1,6 +1,7 @@
 /** The response cache that makes requests with a `request_id` idempotent. */
 
 import { BoundedMap } from '../../../policy/names/bounded-map.ts';
+import { shareLimit, shareName } from '../../../policy/names/share.ts';
 import { sameBytes } from '../../common/crypto/same-bytes.ts';
 import { Failure } from '../../common/errors/failure.ts';
 import type { Caller } from '../../identity/caller.ts';
@@ -63,15 +64,17 @@ interface AnswersOptions {
   readonly limits?: Partial<ResponseCacheLimits> | undefined;
 }
 
-/** The cached requests of one SPIFFE ID. */
+/** The cached requests of one SPIFFE ID, from either inside or outside its networks. */
 class Workload {
   readonly subject: string;
+  readonly isOutside: boolean;
   /** Keyed by `Slot.id`, the oldest first. */
   readonly slots = new BoundedMap<string, Slot>(Infinity);
   bytes = 0;
 
-  constructor(subject: string) {
+  constructor(subject: string, isOutside: boolean) {
     this.subject = subject;
+    this.isOutside = isOutside;
   }
 }
 
@@ -153,6 +156,8 @@ export class ResponseCache {
   readonly #options: AnswersOptions;
   readonly #limits: ResponseCacheLimits;
   readonly #workloads = new Map<string, Workload>();
+  /** Requests from outside are found like the others, but evict only each other. */
+  readonly #outside = new Map<string, Workload>();
   #all = new BoundedMap<Slot, Slot>(Infinity);
   readonly #counted = new WeakSet<Caller['identity']>();
   #bytes = 0;
@@ -185,11 +190,13 @@ export class ResponseCache {
     const subject = caller.identity.spiffeId.id;
     const id = asBuffer(asked.id).toString('base64url');
     const { isSecret } = asked;
-    const name = slotName(id, isSecret, caller);
+    const name = slotName(id, isSecret, caller, call);
     const { digest, keyedDigest } = asked.digests();
     let slot = this.#find(subject, name);
     for (; slot !== undefined; slot = this.#find(subject, name)) {
-      if (!slot.matches(digest, isSecret)) {
+      // A copy's running try will probably be denied, so it does not take the id from the original.
+      const mayBeDenied = slot.waiting !== undefined && slot.workload.isOutside && !call.isOutside;
+      if (!mayBeDenied && !slot.matches(digest, isSecret)) {
         throw await this.#options.refuse(caller, call, asked.method, requestIdReused());
       }
       if (slot.waiting === undefined) break;
@@ -264,14 +271,22 @@ export class ResponseCache {
     // Drop everything at once, because requests wait for this during an upgrade.
     this.#all = new BoundedMap(Infinity);
     this.#workloads.clear();
+    this.#outside.clear();
   }
 
   #find(subject: string, id: string): Slot | undefined {
-    return this.#workloads.get(subject)?.slots.get(id);
+    return this.#workloads.get(subject)?.slots.get(id) ?? this.#outside.get(subject)?.slots.get(id);
+  }
+
+  #workloadsOf({ isOutside }: Call | Workload): Map<string, Workload> {
+    return isOutside ? this.#outside : this.#workloads;
   }
 
   #open(name: string, use: RetryState, call: Call, { identity }: Caller): Slot {
-    const workload = this.#workloads.getOrInsertComputed(use.subject, (subject) => new Workload(subject));
+    const workload = this.#workloadsOf(call).getOrInsertComputed(
+      use.subject,
+      (subject) => new Workload(subject, call.isOutside),
+    );
     const slot = new Slot(name, use, workload, Math.max(performance.now() + CACHE_TTL_MS, call.deadline));
     this.#all.set(slot, slot);
     this.#count(slot, SLOT_BYTES);
@@ -297,7 +312,9 @@ export class ResponseCache {
 
   /** Evicts the oldest slots, except running ones. Admission control bounds the number of those. */
   #evict(workload: Workload): void {
-    const { perWorkload, bytesPerWorkload, total, bytes } = this.#limits;
+    const { total, bytes } = this.#limits;
+    const perWorkload = shareLimit(this.#limits.perWorkload, workload.isOutside);
+    const bytesPerWorkload = shareLimit(this.#limits.bytesPerWorkload, workload.isOutside);
     this.#dropOldest(
       workload.slots,
       () => workload.slots.size > perWorkload || workload.bytes > bytesPerWorkload,
@@ -330,13 +347,16 @@ export class ResponseCache {
     workload.slots.delete(id);
     this.#all.delete(slot);
     this.#count(slot, -bytes);
-    if (workload.slots.size === 0) this.#workloads.delete(workload.subject);
+    if (workload.slots.size === 0) this.#workloadsOf(workload).delete(workload.subject);
   }
 }
 
-/** The audit log shows request ids, so another holder of the workload's identity must not find a secret request by one. */
-function slotName(id: string, isSecret: boolean, { identity: { credential } }: Caller): string {
-  return isSecret ? `${id} ${credential.keySha256 ?? credential.sha256}` : id;
+/**
+ * The audit log shows request ids, so another holder of the workload's identity must not find a secret request by one.
+ * Nor may a copy of its key outside the networks, whose guesses would use up `MAX_MISMATCHES`.
+ */
+function slotName(id: string, isSecret: boolean, { identity: { credential } }: Caller, call: Call): string {
+  return isSecret ? shareName(`${id} ${credential.keySha256 ?? credential.sha256}`, call.isOutside) : id;
 }
 
 function oldestIdle<Key>(slots: BoundedMap<Key, Slot>): Slot | undefined {

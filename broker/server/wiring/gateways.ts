@@ -33,6 +33,7 @@ export interface GatewayBackend {
   /** Each handshake and connection uses the certificate and bundles that are current when it starts. */
   readonly tls: TlsReloader;
   readonly catalog: KeyCatalog;
+  readonly policy: { follow(follower: () => void): void };
   readonly router: (connections: ConnectionControl) => Router;
   readonly refused: (reason: Refusal, count: number) => void;
   readonly clientCertificates: ClientCertificates;
@@ -72,6 +73,8 @@ interface Group {
 const GO_AWAY_MS = 1_000;
 /** Added to a token's time limit to cover the audit entry and the response. */
 const MARGIN_MS = 1_000;
+/** A rule can begin or end without a reload, and so change where its workload works. */
+const PLACE_EVERY_MS = 10_000;
 
 /** Runs one gateway group for workloads and one for control. Each queues requests until `answer` is called. */
 export class Gateways {
@@ -140,6 +143,7 @@ async function startGroup(
   const pages = role === 'control' ? config.listen.pages : undefined;
   const held = new HeldRequests();
   let router: Routing = held;
+  let placing: NodeJS.Timeout | undefined;
   /** Until the core answers, it has served no workload that could be refused. */
   let refusedWorkloads: GatewayBackend['refusedWorkloads'] | undefined;
   const answering = Promise.withResolvers<{ core: GatewayBackend; desk: PagesWiring | undefined }>();
@@ -199,6 +203,8 @@ async function startGroup(
         void answering.promise.then(() => gateway.reject(connection, error.reason));
       }
     },
+    // Roles have no networks.
+    isOutside: (connection, attested) => role === 'workload' && router.isOutside(connection, attested),
     onClient: (connection, client) => router.noteClient(connection, client),
     onClosed: (connection) => {
       connections.closed(connection);
@@ -238,10 +244,14 @@ async function startGroup(
       const own = core.router(gateway);
       router = own;
       held.releaseTo(own);
+      gateway.placeAll();
+      core.policy.follow(() => gateway.placeAll());
+      placing = setInterval(() => gateway.placeAll(), PLACE_EVERY_MS).unref();
       return own;
     },
     stop: async () => {
       unfollow();
+      clearInterval(placing);
       await gateway.goAway({ limitMs: GO_AWAY_MS });
       held.releaseTo({
         opened: () => undefined,

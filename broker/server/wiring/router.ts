@@ -64,6 +64,12 @@ export function createRouter(
   const { config, log, signedLog, policy, keyUse, approvals, enforcement, tokens, encryptions, pool } = parts;
   const { audit } = signedLog;
   const trails = { exported: () => audit, verifierKeys: () => signedLog.signers.verifierKeys() };
+  const isOutsideNetworks = (id: string, peer: string): boolean => !audit.worksFrom(id, hostOfPeer(peer));
+  const proofs = new ProofVerifier(
+    () => parts.tls.brokerId,
+    Date.now,
+    ({ identity, peer }) => isOutsideNetworks(identity.spiffeId.id, peer),
+  );
   return new Router({
     keyUse: workloadHandlers(parts, trails),
     attestation: parts.attesting.handlers,
@@ -171,7 +177,7 @@ export function createRouter(
     ]),
     audit,
     clusterMiddleware: clusterHandlingOf(parts, report.cluster),
-    prove: new ProofVerifier(() => parts.tls.brokerId).prove,
+    prove: proofs.prove,
     notServing: parts.notServing,
     onEnd: ({ service, name }, reason, milliseconds) => {
       parts.requests.count(`${service}.${name}`, reason ?? 'OK');
@@ -181,7 +187,7 @@ export function createRouter(
     onCallerEnd: (identity, reason) => parts.refusedWorkloads.requestEnded(identity, reason),
     keyUses: parts.failingRequests,
     onAuthenticated: (connection, spiffeId) => connections.attested(connection, spiffeId),
-    isOutsideNetworks: (id, peer) => !audit.worksFrom(id, hostOfPeer(peer)),
+    isOutsideNetworks,
     onOverQuota: (connection) => connections.reject(connection, 'too many refused requests'),
     onInternalError: (method, error) =>
       log('error', 'internal error', {

@@ -322,6 +322,7 @@ describe('connections', () => {
           if (opened.push(connection) === 2) resolve();
           if (opened.length === 4) all.resolve();
         },
+        placed: () => undefined,
         closed: () => undefined,
         refused: () => undefined,
       },

@@ -25,13 +25,14 @@ const LIMITS = {
   allowsSelfSigned: true,
 };
 const WORKLOAD = 'spiffe://example.org/ns/payments/sa/api';
+const COPIED = 'spiffe://example.org/copied';
 const BYTES = Buffer.from('request');
 let broker: FakeBroker;
 let svid: IssuedSvid;
 let selfSigned: IssuedSvid;
 
 beforeAll(async () => {
-  broker = await startFakeBroker(LIMITS);
+  broker = await startFakeBroker(LIMITS, 1, undefined, {}, { isOutside: (_connection, id) => id === COPIED });
   svid = await workloadSvid(broker.pki);
   // The self-asserted SPIFFE ID must be ignored.
   selfSigned = await broker.pki.issue({ spiffeId: WORKLOAD, subject: 'CN=job', selfSigned: true });
@@ -52,10 +53,20 @@ function clientOf(certificate: IssuedSvid | undefined) {
 }
 
 /** Resolves once the gateway has read the frame: it answers the next one. */
-async function attest(): Promise<void> {
-  broker.gateway.attested(broker.requests.at(-1)!.request.connection, WORKLOAD);
+async function attest(spiffeId = WORKLOAD): Promise<void> {
+  broker.gateway.attested(broker.requests.at(-1)!.request.connection, spiffeId);
   await broker.gateway.setLimits(LIMITS);
 }
+
+it('gives a connection that attests from outside the networks the small allowance', async () => {
+  const { ask } = clientOf(selfSigned);
+  await ask();
+  await attest(COPIED);
+  broker.answer = () => undefined;
+  void ask();
+  await broker.until(() => broker.requests.length === 2);
+  expect(await ask()).toMatchObject({ error: { details: 'too many requests in flight' } });
+});
 
 describe('the lastmile-credential and lastmile-proof headers', () => {
   it('both headers reach the broker with a request and with each stream message', async () => {

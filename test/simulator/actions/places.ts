@@ -27,9 +27,14 @@ export const PLACES: Actions = {
     const fields = { algorithm: 'ES256', message: randomBytes(8), requestId: randomBytes(16) };
     const own: Request = { workload: 'branch', operation: 'sign', key: KEYS.code, fields };
     const stolen: Request = { ...own, from: ADDRESSES.thief, deserves: ['POLICY_DENIED'] };
-    // The thief's try joins the owner's, or follows it.
-    if (pick([false, true])) await world.requestAtOnce([own, stolen].map((request) => [host, request]));
-    else await world.request(host, own);
+    const forged: Request = {
+      ...stolen,
+      fields: { ...fields, message: randomBytes(8) },
+      deserves: ['POLICY_DENIED', 'REQUEST_INVALID'],
+    };
+    // The thief's try follows the owner's, joins it, or takes its ID first for other content.
+    const atOnce = pick([[own], [own, stolen], [forged, own]]);
+    await world.requestAtOnce(atOnce.map((request) => [host, request]));
     for (const member of world.deployment.running) {
       const { refusal } = await world.request(member, stolen);
       if (refusal?.reason === 'POLICY_DENIED') await checkReported(world, member, 'branch');

@@ -427,8 +427,8 @@ describe('a flood from one workload', () => {
     stream.receive('x');
     expect(stream.reads, 'full').toBe(0);
     calls.reply(requests()[0]!.id, Buffer.from('answer'));
-    workload.end();
-    workload.end();
+    workload.end(connection);
+    workload.end(connection);
     expect(stream.reads).toBe(1);
   });
 

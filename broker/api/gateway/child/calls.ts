@@ -149,7 +149,7 @@ export class Calls implements CallHost {
     if (context.method.isWatch) this.#watches += 1;
     if (this.#backlog.size === 0 && this.#channel.pendingBytes < PIPE_BYTES) this.#send({ id, waiting });
     else {
-      this.#backlog.push(context.connection.workload.spiffeId, { id, waiting });
+      this.#backlog.push(context.connection.workload.share, { id, waiting });
       this.#timer ??= setTimeout(this.#sendBacklog, BACKLOG_MS);
     }
     return id;

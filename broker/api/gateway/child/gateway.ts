@@ -73,6 +73,9 @@ const channel = connectToParent({
       case GatewayFrame.Reject:
         running?.listener.close(id);
         return;
+      case GatewayFrame.Place:
+        running?.listener.place(id, payload.readUInt8(0) === 1);
+        return;
       case GatewayFrame.Attested:
         attested(id, payload.toString('latin1'));
         return;
@@ -150,9 +153,9 @@ async function start(configuration: GatewayConfiguration & InheritedSockets): Pr
         });
   const lifetimes = new ConnectionLifetimes(configuration);
   const listener: Listener = new Listener(configuration, {
-    opened: (connection) => {
-      const { number, peer, chain, socket } = connection;
-      channel.send(GatewayFrame.Open, number, openPayload(peer, chain));
+    opened: ({ number, peer, chain }) => channel.send(GatewayFrame.Open, number, openPayload(peer, chain)),
+    placed: (connection) => {
+      const { socket } = connection;
       if (hasInvalidAuthority(socket)) rejectInvalidAuthority(socket);
       else lifetimes.opened(connection, connections.open(socket));
       // Send GOAWAY as on the other connections, because closing would look like a rejected certificate.

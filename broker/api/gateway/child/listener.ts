@@ -5,6 +5,7 @@ import { once } from 'node:events';
 import { type BoundSocket, createServer, type Socket, type Server as TcpServer } from 'node:net';
 import { createServer as createTlsServer, TLSSocket, type Server as TlsServer } from 'node:tls';
 import { joinHostPort } from '../../../../policy/names/peer-address.ts';
+import { shareLimit, shareName } from '../../../../policy/names/share.ts';
 import { IdentityError, type WorkloadIdentity } from '../../../identity/identity.ts';
 import { ClientTrust } from '../../../identity/x509/client-trust.ts';
 import { chainOf } from '../../../identity/x509/peer-chain.ts';
@@ -33,7 +34,7 @@ import { balancerMatcher, type Peer, readProxyHeader } from './opening/proxy-pro
 import { RefusedClients } from './refused-clients.ts';
 import { RefusedConnections } from './refused-connections.ts';
 import { keyOf, type SocketAddresses, UNKNOWN, UnauthenticatedPool } from './unauthenticated-pool.ts';
-import { MemoryQuota, Workload } from './workload.ts';
+import { type CallCounts, MemoryQuota, Workload } from './workload.ts';
 
 /** A client has this long to start its handshake, and as long again to finish it once it has its turn. */
 const HANDSHAKE_TIMEOUT_MS = 5_000;
@@ -56,7 +57,7 @@ export interface Validity {
 }
 
 /** A connection that has completed its handshake. */
-export interface Connection {
+export interface Connection extends CallCounts {
   /** Unique in this process and never reused. */
   readonly number: number;
   /** `address:port`, for display. */
@@ -70,8 +71,10 @@ export interface Connection {
   readonly validity: Validity | undefined;
   /** Set while its workload renews its own certificate. */
   maxAgeMs?: number | undefined;
-  /** Replaced once, when a connection with a self-signed certificate attests. */
+  /** Replaced when a connection with a self-signed certificate attests, and when `isOutside` changes. */
   workload: Workload;
+  /** True if the broker finds the peer outside its workload's networks. Undefined until the broker has answered. */
+  isOutside: boolean | undefined;
   readonly held: MemoryQuota;
   hasSentRequest: boolean;
   /** True once the broker has answered a call with an error that only another certificate can cure. */
@@ -83,8 +86,10 @@ export interface Connection {
 }
 
 interface ListenerHandlers {
-  /** Called after the handshake, before any data is read. */
+  /** Called after the handshake. */
   opened(connection: Connection): void;
+  /** Called once the connection's allowance is known. No data may be read before. */
+  placed(connection: Connection): void;
   closed(connection: Connection): void;
   /** `peer` returns the client's details for the operational log. */
   refused(reason: Refusal, peer?: () => RefusedPeer): void;
@@ -102,6 +107,7 @@ interface ListenerHandlers {
  *   tuple is not yet reported closed, the new one is rejected.
  * - A connection counts against the limits from the end of its handshake until it closes. Before that it uses a
  *   separate slot in `UnauthenticatedPool`.
+ * - No call from outside a workload's networks counts against the workload's own allowance.
  * - A client whose only fault is an expired chain or a connection limit goes to `RefusedConnections`, which tells it so.
  */
 export class Listener {
@@ -119,6 +125,7 @@ export class Listener {
   readonly #refusedClients: RefusedClients;
   /** Evicted connections whose handshake failure has not been reported yet. */
   #evicted = 0;
+  /** Keyed by `Workload.share`. */
   readonly #workloads = new Map<string, Workload>();
   readonly #held = MemoryQuota.ofAll();
   readonly #heldByUnauthenticated = MemoryQuota.ofUnattested();
@@ -249,13 +256,52 @@ export class Listener {
       connection.refusal = tooManyConnections(limit, 'unknown');
       return connection;
     }
-    const workload = this.#admit(connection.socket, spiffeId);
     this.#unattested.delete(connection);
-    const unauthenticated = connection.workload;
+    this.#admit(connection.socket);
+    this.#move(connection, spiffeId);
+    return undefined;
+  }
+
+  /** Applies a Place frame. */
+  place(number: number, isOutside: boolean): void {
+    const connection = this.#byNumber.get(number);
+    if (connection === undefined || connection.socket.destroyed) return;
+    const isFirst = connection.isOutside === undefined;
+    connection.isOutside = isOutside;
+    if (!this.#unattested.has(connection)) this.#move(connection, connection.workload.spiffeId);
+    if (isFirst && !connection.socket.destroyed) this.#handlers.placed(connection);
+  }
+
+  #move(connection: Connection, spiffeId: string): void {
+    const previous = connection.workload;
+    const workload = this.#workloadOf(spiffeId, connection.isOutside === true);
+    if (workload === previous) return;
     connection.workload = workload;
     connection.held.moveTo(workload.held);
-    workload.takeOver(unauthenticated);
-    return undefined;
+    workload.takeOver(previous, connection);
+    this.#forgetIfUnused(previous);
+    if (!workload.isOutside) return;
+    if (connection.held.bytes > 0 && workload.held.isExceeded) connection.socket.destroy();
+    this.#closeOldestOutside(workload);
+  }
+
+  /** Makes room instead of refusing, so that the newcomer is still denied, audited and told why. */
+  #closeOldestOutside(workload: Workload): void {
+    const most = shareLimit(this.#configuration.maxConnections, true);
+    if (workload.connections <= most) return;
+    const open = this.#byNumber.values().filter((one) => one.workload === workload && !one.socket.destroyed);
+    for (const { socket } of open.toArray().slice(0, -most)) socket.destroy();
+  }
+
+  #workloadOf(spiffeId: string, isOutside: boolean): Workload {
+    return this.#workloads.getOrInsertComputed(
+      shareName(spiffeId, isOutside),
+      () => new Workload(spiffeId, this.#held.ofWorkload(isOutside), this.#configuration, isOutside),
+    );
+  }
+
+  #forgetIfUnused({ connections, share }: Workload): void {
+    if (connections === 0) this.#workloads.delete(share);
   }
 
   closeInactive(now: number): void {
@@ -415,7 +461,8 @@ export class Listener {
     const isSelfSigned = identity === undefined;
     const workload = isSelfSigned
       ? Workload.forUnattested(this.#heldByUnauthenticated, this.#configuration)
-      : this.#admit(socket, identity.spiffeId.id);
+      : this.#workloadOf(identity.spiffeId.id, false);
+    workload.connections += 1;
     const connection: Connection = {
       number: ++this.#lastNumber,
       peer: joinHostPort(address, port),
@@ -429,6 +476,9 @@ export class Listener {
       socket,
       openedAt: performance.now(),
       workload,
+      isOutside: undefined,
+      requests: 0,
+      watches: 0,
       held: workload.held.ofConnection(),
       hasSentRequest: false,
       isCertificateRejected: false,
@@ -438,32 +488,28 @@ export class Listener {
     this.#byAddresses.set(key, connection);
     this.#byNumber.set(connection.number, connection);
     if (isSelfSigned) this.#unattested.add(connection);
+    else this.#admit(socket);
     socket.once('close', () => {
       this.#byAddresses.delete(key);
       this.#byNumber.delete(connection.number);
       this.#unattested.delete(connection);
+      connection.workload.connections -= 1;
+      this.#forgetIfUnused(connection.workload);
       this.#handlers.closed(connection);
     });
     this.#handlers.opened(connection);
   }
 
-  /** Counts the connection against its address and SPIFFE ID until it closes. */
-  #admit(socket: TLSSocket, spiffeId: string): Workload {
+  /** Counts the connection against its address until it closes. */
+  #admit(socket: TLSSocket): void {
     this.#unauthenticated.leave(keyOf(socket));
     const { address } = this.#peerOf(socket);
     this.#perAddress.set(address, (this.#perAddress.get(address) ?? 0) + 1);
-    const workload =
-      this.#workloads.get(spiffeId) ?? new Workload(spiffeId, this.#held.ofWorkload(), this.#configuration);
-    workload.connections += 1;
-    this.#workloads.set(spiffeId, workload);
     socket.once('close', () => {
       const left = (this.#perAddress.get(address) ?? 1) - 1;
       if (left === 0) this.#perAddress.delete(address);
       else this.#perAddress.set(address, left);
-      workload.connections -= 1;
-      if (workload.connections === 0) this.#workloads.delete(spiffeId);
     });
-    return workload;
   }
 
   #verifyChain(chain: readonly Buffer[]): WorkloadIdentity | { readonly fault: IdentityError } {

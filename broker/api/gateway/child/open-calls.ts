@@ -156,7 +156,7 @@ export class UnaryCall implements OpenCall {
     this.#slot = this.#host.opened(this);
     const { connection, incoming, method } = this.#context;
     const { workload } = connection;
-    const isOneTooMany = !(method.isWatch ? workload.beginWatch() : workload.begin());
+    const isOneTooMany = !(method.isWatch ? workload.beginWatch(connection) : workload.begin(connection));
     workload.tell(incoming.stream.session, performance.now());
     if (this.#memory.begin() && !isOneTooMany) this.#call.startRead();
     else this.#refuse(BUSY);
@@ -205,9 +205,9 @@ export class UnaryCall implements OpenCall {
     this.#request = undefined;
     if (this.#id !== undefined) this.#host.cancel(this.#id);
     this.#memory.end();
-    const { workload } = this.#context.connection;
-    if (this.#context.method.isWatch) workload.endWatch();
-    else workload.end();
+    const { connection, method } = this.#context;
+    if (method.isWatch) connection.workload.endWatch(connection);
+    else connection.workload.end(connection);
     this.#host.ended(this.#slot, this.#context);
   }
 
@@ -308,7 +308,8 @@ export class StreamCall implements OpenCall {
       return;
     }
     this.#inFlight.add(outcome);
-    this.#context.connection.workload.begin();
+    const { connection } = this.#context;
+    connection.workload.begin(connection);
     this.#read();
   }
 
@@ -341,7 +342,8 @@ export class StreamCall implements OpenCall {
   }
 
   #leave(id: number): void {
-    if (this.#inFlight.delete(id)) this.#context.connection.workload.end();
+    const { connection } = this.#context;
+    if (this.#inFlight.delete(id)) connection.workload.end(connection);
   }
 
   drain(why: CallFailure): void {

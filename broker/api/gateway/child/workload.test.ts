@@ -4,6 +4,7 @@ import { MemoryQuota, Workload } from './workload.ts';
 
 const MOST = 1000;
 const WIDEST = 256;
+const COUNTS = { requests: 0, watches: 0 };
 
 let workload: Workload;
 beforeEach(() => {
@@ -23,7 +24,7 @@ class FakeSession {
 
 function calls(session: FakeSession, count: number, now = 0): void {
   for (let i = 0; i < count; i++) {
-    workload.begin();
+    workload.begin(COUNTS);
     workload.tell(session as unknown as Http2Session, now);
   }
 }
@@ -53,7 +54,7 @@ describe('stream limits of an overloaded workload', () => {
   it('raises the lowered limit on concurrent HTTP/2 streams again only after a sustained period without overload', () => {
     const session = new FakeSession();
     calls(session, MOST + 1);
-    for (let i = 0; i < MOST; i++) workload.end();
+    for (let i = 0; i < MOST; i++) workload.end(COUNTS);
     calls(session, 1, 5_000);
     expect(session.told).toHaveLength(1);
     calls(session, 1, 11_000);

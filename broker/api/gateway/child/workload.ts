@@ -1,10 +1,13 @@
 /** Limits a gateway's memory and concurrent requests per connection, per workload and in total. */
 
 import type { Http2Session } from 'node:http2';
+import { shareLimit, shareName } from '../../../../policy/names/share.ts';
 
 const MAX_PER_CONNECTION = 16 << 20;
 /** Covers all connections of one SPIFFE ID, and equals the broker's own limit. */
 const MAX_PER_WORKLOAD = 32 << 20;
+/** Covers the ID's connections from outside its networks. The largest request fits. */
+const MAX_OUTSIDE = 4 << 20;
 const MAX_TOTAL = 128 << 20;
 /** Part of the total is reserved for small users, so a few workloads at their limit cannot lock out the others. */
 const RESERVE: Reserve = { bytes: 16 << 20, smallClientBytes: 1 << 20 };
@@ -44,15 +47,15 @@ export class MemoryQuota {
     return new MemoryQuota(MAX_UNATTESTED, undefined, UNATTESTED_RESERVE);
   }
 
-  /** Moves this connection's bytes to its workload's quota once it has attested. */
+  /** Moves this connection's bytes to another workload's quota. */
   moveTo(workload: MemoryQuota): void {
     this.#parent?.release(this.#bytes);
     this.#parent = workload;
     workload.add(this.#bytes);
   }
 
-  ofWorkload(): MemoryQuota {
-    return new MemoryQuota(MAX_PER_WORKLOAD, this);
+  ofWorkload(isOutside = false): MemoryQuota {
+    return new MemoryQuota(isOutside ? MAX_OUTSIDE : MAX_PER_WORKLOAD, this);
   }
 
   ofConnection(): MemoryQuota {
@@ -61,6 +64,10 @@ export class MemoryQuota {
 
   get bytes(): number {
     return this.#bytes;
+  }
+
+  get isExceeded(): boolean {
+    return this.#bytes > this.#limit;
   }
 
   /** Reserves `bytes`. Returns false and reserves nothing if any limit would be exceeded. */
@@ -95,7 +102,7 @@ const MAX_UNATTESTED_REQUESTS = 8;
 /** The full stream limit is restored after this long without overload. */
 const RECOVERY_MS = 10_000;
 
-/** Kept outside `Workload`, because a connection changes its workload when it attests. */
+/** Kept outside `Workload`, because a connection can change its workload. */
 const advertisedStreams = new WeakMap<Http2Session, number>();
 
 interface WorkloadLimits {
@@ -103,8 +110,15 @@ interface WorkloadLimits {
   readonly maxStreamsPerConnection: number;
 }
 
+/** One connection's part of its workload's counts, which moves with the connection. */
+export interface CallCounts {
+  requests: number;
+  watches: number;
+}
+
 /**
- * Limits one SPIFFE ID's concurrent requests across all its connections to this gateway.
+ * Limits one SPIFFE ID's concurrent requests across all its connections to this gateway. The connections from outside
+ * the ID's networks have a second, smaller instance.
  *
  * A rejected client retries immediately, so rejection alone saves no work. A workload over its limit therefore also
  * gets a lower SETTINGS_MAX_CONCURRENT_STREAMS on each connection. Standard clients then queue calls themselves, and
@@ -112,6 +126,8 @@ interface WorkloadLimits {
  */
 export class Workload {
   readonly spiffeId: string;
+  readonly isOutside: boolean;
+  readonly share: string;
   readonly held: MemoryQuota;
   readonly #limits: WorkloadLimits;
   /** Resume callbacks of streams that are paused because the workload is at its limit. */
@@ -122,8 +138,10 @@ export class Workload {
   #streams: number;
   #lastExcess = Number.NEGATIVE_INFINITY;
 
-  constructor(spiffeId: string, held: MemoryQuota, limits: WorkloadLimits) {
+  constructor(spiffeId: string, held: MemoryQuota, limits: WorkloadLimits, isOutside = false) {
     this.spiffeId = spiffeId;
+    this.isOutside = isOutside;
+    this.share = shareName(spiffeId, isOutside);
     this.held = held;
     this.#limits = limits;
     this.#streams = limits.maxStreamsPerConnection;
@@ -131,12 +149,10 @@ export class Workload {
 
   /** Unattested connections all have the empty SPIFFE ID, so they share one position in the fair queue. */
   static forUnattested(held: MemoryQuota, { maxStreamsPerConnection }: WorkloadLimits): Workload {
-    const unattested = new Workload('', held, {
+    return new Workload('', held, {
       maxStreamsPerConnection,
       maxRequestsPerWorkload: MAX_UNATTESTED_REQUESTS,
     });
-    unattested.connections = 1;
-    return unattested;
   }
 
   /** Unary calls whose headers have arrived, plus stream messages that the broker is processing. */
@@ -148,17 +164,23 @@ export class Workload {
     return this.#watches;
   }
 
+  get #maxRequests(): number {
+    return shareLimit(this.#limits.maxRequestsPerWorkload, this.isOutside);
+  }
+
   get isFull(): boolean {
-    return this.#requests >= this.#limits.maxRequestsPerWorkload;
+    return this.#requests >= this.#maxRequests;
   }
 
   /** Returns false if the limit is exceeded. The request counts until `end` either way. */
-  begin(): boolean {
+  begin(connection: CallCounts): boolean {
+    connection.requests += 1;
     this.#requests += 1;
-    return this.#requests <= this.#limits.maxRequestsPerWorkload;
+    return this.#requests <= this.#maxRequests;
   }
 
-  end(): void {
+  end(connection: CallCounts): void {
+    connection.requests -= 1;
     this.#requests -= 1;
     for (const resume of this.#stalled) {
       this.#stalled.delete(resume);
@@ -169,20 +191,28 @@ export class Workload {
   }
 
   /** Returns false if the limit is exceeded. The watch counts until `endWatch` either way. */
-  beginWatch(): boolean {
+  beginWatch(connection: CallCounts): boolean {
+    connection.watches += 1;
     this.#watches += 1;
     return this.#watches <= WATCHES_PER_CONNECTION * this.connections;
   }
 
-  endWatch(): void {
+  endWatch(connection: CallCounts): void {
+    connection.watches -= 1;
     this.#watches -= 1;
   }
 
-  /** Takes over the calls that a connection opened before it attested. */
-  takeOver(unattested: Workload): void {
-    this.#requests += unattested.#requests;
-    this.#watches += unattested.#watches;
-    for (const resume of unattested.#stalled) resume();
+  /** Takes over a connection and its open calls. */
+  takeOver(previous: Workload, { requests, watches }: CallCounts): void {
+    previous.connections -= 1;
+    previous.#requests -= requests;
+    previous.#watches -= watches;
+    this.connections += 1;
+    this.#requests += requests;
+    this.#watches += watches;
+    const stalled = [...previous.#stalled];
+    previous.#stalled.clear();
+    for (const resume of stalled) resume();
   }
 
   whenNotFull(resume: () => void): void {
@@ -195,7 +225,8 @@ export class Workload {
 
   /** Call for each unary call. Advertises the stream limit to the call's connection if it has changed. */
   tell(session: Http2Session | undefined, now: number): void {
-    const { maxRequestsPerWorkload: most, maxStreamsPerConnection: widest } = this.#limits;
+    const most = this.#maxRequests;
+    const widest = this.#limits.maxStreamsPerConnection;
     if (this.#requests > most) {
       this.#lastExcess = now;
       const share = Math.max(MIN_STREAMS, Math.floor(most / Math.max(1, this.connections)));

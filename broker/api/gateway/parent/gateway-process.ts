@@ -51,9 +51,10 @@ export class GatewayProcess {
   readonly #shared: SharedListenerState;
   readonly #options: GatewayOptions;
   readonly #process: ListenerProcess;
-  readonly #open = new Set<number>();
-  /** The open connections for which an Attested frame was sent. */
-  readonly #attested = new Set<number>();
+  /** The open connections, each with the content of its latest Place frame. */
+  readonly #open = new Map<number, boolean | undefined>();
+  /** The SPIFFE ID of each open connection for which an Attested frame was sent. */
+  readonly #attested = new Map<number, string>();
   readonly #waiting = new TransientMap<number, Reply>();
   readonly #pendingTraces = new PendingTraces();
   readonly #pages: PageCallHandler | undefined;
@@ -119,8 +120,20 @@ export class GatewayProcess {
   attested(connection: number, spiffeId: string): void {
     const local = connection - this.#instance * CONNECTIONS_PER_INSTANCE;
     if (!this.#open.has(local) || this.#attested.has(local)) return;
-    this.#attested.add(local);
+    this.#attested.set(local, spiffeId);
+    this.#place(local);
     this.#process.send(GatewayFrame.Attested, local, Buffer.from(spiffeId));
+  }
+
+  placeAll(): void {
+    for (const local of this.#open.keys()) this.#place(local);
+  }
+
+  #place(local: number): void {
+    const isOutside = this.#options.isOutside?.(this.#global(local), this.#attested.get(local)) === true;
+    if (this.#open.get(local) === isOutside) return;
+    this.#open.set(local, isOutside);
+    this.#process.send(GatewayFrame.Place, local, Buffer.of(Number(isOutside)));
   }
 
   renewCertificates(tls: TlsMaterial): Promise<void> {
@@ -264,8 +277,9 @@ export class GatewayProcess {
     if (this.#open.size >= 2 * this.#peakMaxConnections)
       throw new ProtocolError('exceeded the connection limit');
     const peer = readPeer(payload);
-    this.#open.add(id);
+    this.#open.set(id, undefined);
     this.#options.onOpen(this.#global(id), peer);
+    this.#place(id);
   }
 
   #request(id: number, payload: Buffer, hasMetadata: boolean, trace?: RequestTrace): void {
@@ -299,7 +313,7 @@ export class GatewayProcess {
   #exited(): void {
     this.#hangs.stop();
     const waiting = this.#waiting.takeAll();
-    const open = [...this.#open];
+    const open = [...this.#open.keys()];
     this.#open.clear();
     this.#attested.clear();
     if (this.#pages !== undefined) {

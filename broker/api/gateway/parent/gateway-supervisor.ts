@@ -62,6 +62,8 @@ export interface GatewayEvents {
 
 export interface GatewayOptions extends GatewayEvents {
   readonly configuration: GatewayConfiguration;
+  /** True if the peer is outside its workload's networks. `attested` is the ID of a self-signed connection. */
+  readonly isOutside?: ((connection: number, attested: string | undefined) => boolean) | undefined;
   /** Owned by the caller. If omitted, `startGateway` binds its own sockets and closes them on stop. */
   readonly socket?: ListeningSocket | undefined;
   readonly pagesSocket?: ListeningSocket | undefined;
@@ -90,6 +92,8 @@ export interface Gateway {
    * repeats are cheap.
    */
   attested(connection: number, spiffeId: string): void;
+  /** Asks `isOutside` again for every open connection, and moves those whose answer has changed. */
+  placeAll(): void;
   /** Closes connections that the new trust bundle rejects. Resolves when no process presents the old certificates. */
   renewCertificates(tls: TlsMaterial): Promise<void>;
   /** Resolves when every process enforces the new limits. */
@@ -136,6 +140,9 @@ export async function startGateway(options: GatewayOptions): Promise<Gateway> {
       },
       attested: (connection, spiffeId) => {
         for (const process of processes) process.attested(connection, spiffeId);
+      },
+      placeAll: () => {
+        for (const process of processes) process.placeAll();
       },
       renewCertificates: async (tls) => {
         shared.tls = tls;
