@@ -68,6 +68,15 @@ function fillAfter(entries: number): void {
 }
 
 describe('Freeze and Unfreeze', () => {
+  it('rejects a reason of more than 256 bytes, and freezes nothing', async () => {
+    const request = { kind: 'workload', subject: API, reason: 'x'.repeat(1 << 20) };
+    expect(await failureOf(admin('Freeze', request))).toMatchObject({
+      reason: 'REQUEST_INVALID',
+      message: expect.stringContaining('the reason is 1048576 bytes long in UTF-8, and the limit is 256'),
+    });
+    expect(fixture.freezes.list()).toEqual([]);
+  });
+
   it.each([
     ['workload', 'spiffe://example.org/ns/payments/*'],
     ['workload', 'spiffe://example.org/ns/payments/sa/api/'],

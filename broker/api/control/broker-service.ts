@@ -7,12 +7,7 @@ import { takeOverrideProof } from '../../common/state-files/override-proof.ts';
 import type { BrokerFiles } from '../../proto/gen/lastmile/v1/BrokerFiles.ts';
 import type { ResponseOf } from '../../proto/message-types.ts';
 import type { StoredData } from '../../state/capabilities/row.ts';
-import {
-  type OperatorMethods,
-  type Permission,
-  requireReason,
-  truncateForAudit,
-} from './operator-methods.ts';
+import { type OperatorMethods, type Permission, requireReason } from './operator-methods.ts';
 
 export interface BrokerControl {
   /** What a rollback is checked against. Set when the state opens. */
@@ -68,7 +63,7 @@ export function serveBroker(
     override = '',
   ) {
     requireReason(reason);
-    const { value, leafIndex } = await change(permission, { why: truncateForAudit(reason) }, async (note) => {
+    const { value, leafIndex } = await change(permission, { why: reason }, async (note) => {
       if (by === 'previous' && (await checkHostAccess(override))) note({ override: true });
       const { id, program } = await broker.replace(by);
       note({ upgrade: id, program });
@@ -87,7 +82,7 @@ export function serveBroker(
     requireReason(reason);
     if (afterSeconds > MAX_DRAIN_SECONDS)
       throw new Failure('REQUEST_INVALID', 'a drain may last at most one hour');
-    const { leafIndex } = await change(permission, { why: truncateForAudit(reason), afterSeconds }, () =>
+    const { leafIndex } = await change(permission, { why: reason, afterSeconds }, () =>
       broker.drain(afterSeconds * 1000),
     );
     return { log: position(leafIndex) };

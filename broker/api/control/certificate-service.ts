@@ -101,9 +101,8 @@ export function serveCertificates(
     const { rows, adopted, selection, ...page } = await toRevoke(services, request);
     const found = [...rows, ...adopted.map((one) => ({ ...one, revokedAt: 0, reasonCode: 0 }))];
     const fresh = found.filter(({ revokedAt }) => revokedAt === 0);
-    const why = truncateForAudit(request.reason);
     if (request.dryRun || fresh.length === 0)
-      await auditRead(permission, { why, dryRun: request.dryRun, found: found.length });
+      await auditRead(permission, { why: request.reason, dryRun: request.dryRun, found: found.length });
     const withCrls = async (crls: Crls) => {
       if (page.continueBefore !== 0) return { crls };
       const requested = selection === undefined ? [found] : pagesOf(services, selection);
@@ -140,9 +139,14 @@ export function serveCertificates(
     const done =
       fresh.length === 0
         ? undefined
-        : await change(permission, { why, revocation }, () => revoke(services, revocation, revoked), {
-            isRestrictive: true,
-          }).catch(async (error: unknown) => {
+        : await change(
+            permission,
+            { why: request.reason, revocation },
+            () => revoke(services, revocation, revoked),
+            {
+              isRestrictive: true,
+            },
+          ).catch(async (error: unknown) => {
             if (error instanceof Failure && error.performed === 'yes') await publish();
             throw error;
           });

@@ -1,7 +1,7 @@
 /** Reports the broker's clock and implements Admin.AcceptClock, which declares the system time correct. */
 
-import { Failure } from '../../common/errors/failure.ts';
-import type { OperatorMethods } from './operator-methods.ts';
+import type { Failure } from '../../common/errors/failure.ts';
+import { type OperatorMethods, requireReason } from './operator-methods.ts';
 
 export interface OperatorClock {
   /** Returns Unix time in milliseconds. */
@@ -13,8 +13,6 @@ export interface OperatorClock {
   datingFailure?(): Failure | undefined;
   accept(): void;
 }
-
-const MAX_REASON_BYTES = 256;
 
 export function describeClock(clock: OperatorClock): {
   readonly now: string;
@@ -38,12 +36,7 @@ export function describeClock(clock: OperatorClock): {
 /** Accepting the clock can open or close time windows, so it is audited with the times before and after. */
 export function serveClock({ serve, change, position }: OperatorMethods, clock: OperatorClock): void {
   serve('Admin', 'AcceptClock', async ({ reason }, permission) => {
-    if (reason.trim() === '' || Buffer.byteLength(reason) > MAX_REASON_BYTES) {
-      throw new Failure(
-        'REQUEST_INVALID',
-        'a reason of at most 256 bytes is required: it is recorded in the audit log',
-      );
-    }
+    requireReason(reason);
     const before = describeClock(clock);
     const detail = {
       why: reason,

@@ -50,7 +50,7 @@ export function serveFinalLogs(
     }
     requireValid(request);
     const page = request.totals.map(checkedTotals);
-    const detail = { why: truncateForAudit(reason), member: truncateForAudit(origin), totals: page.length };
+    const detail = { why: reason, member: truncateForAudit(origin), totals: page.length };
     const { leafIndex } = await change(permission, detail, async (note) => {
       await formerMembers.record({ origin, size, root, completeSince }, page, more ? undefined : versions);
       if (!more) note({ finalLog: { origin, size, root, completeSince, versions } });

@@ -75,7 +75,7 @@ export function serveFreezes({ serve, change, position }: OperatorMethods, servi
   ) {
     const { leafIndex } = await change(
       permission,
-      { what: row.kind, whom: row.subject, why: truncateForAudit(reason) },
+      { what: row.kind, whom: row.subject, why: reason },
       async () => {
         if (!(await services.freezes.lift(row)))
           throw new Failure(
@@ -118,7 +118,7 @@ export function serveFreezes({ serve, change, position }: OperatorMethods, servi
     const row = {
       kind: what,
       subject: freezeSubject(services, what, subject),
-      reason: truncateForAudit(reason),
+      reason,
       by,
       since: new Date().toISOString(),
       ...(permission.decision.tenant && { replacesOnly: services.freezes.get(what, subject)?.by ?? by }),

@@ -15,6 +15,7 @@ import type { RestrictionWrites } from '../../state/restriction-writes.ts';
 import type { Handler } from '../wire/handler.ts';
 import { methodCodec } from '../wire/messages.ts';
 import type { KeyUse } from '../workload/key-use.ts';
+import { MAX_TEXT_BYTES, requireShortText } from './free-text.ts';
 import { roleAdditions } from './role-additions.ts';
 import { Confinement, type ConfinementServices } from './tenants/confinement.ts';
 
@@ -71,8 +72,6 @@ export interface OperatorMethods {
   flushRefusals(): Promise<unknown>;
   position(leafIndex: number): { readonly origin: string; readonly leafIndex: number };
 }
-
-const MAX_REASON_BYTES = 256;
 
 /** Denies by default: only the policy's `roles` grant access. Fills `handlers` and owns no resources. */
 export function operatorMethods(
@@ -201,6 +200,7 @@ export function operatorMethods(
     handlers.set(`/lastmile.v1.${service}/${name}`, async (caller, call, payload) => {
       const permission = await permit(caller, call, `${service}.${name}`);
       const asked = decode(payload);
+      requireShortText(asked as object);
       const { tenant } = permission.decision;
       if (tenant === undefined) return encodeUnchecked(await run(asked, permission, call));
       return encodeUnchecked(
@@ -234,7 +234,7 @@ function denialReason({ decision, caller, method }: Permission): string {
 }
 
 export function truncateForAudit(text: string): string {
-  return Buffer.byteLength(text) <= MAX_REASON_BYTES ? text : `${text.slice(0, 200)}…`;
+  return Buffer.byteLength(text) <= MAX_TEXT_BYTES ? text : `${text.slice(0, 200)}…`;
 }
 
 export function requireReason(reason: string): void {

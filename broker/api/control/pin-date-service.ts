@@ -8,7 +8,7 @@ import type { PinOwner } from '../../keys/tokens/pin-age/pin-date.ts';
 import { isExempt, ownerOf, type PinAge, type PinDates } from '../../keys/tokens/pin-age/pin-dates.ts';
 import type { SwappingToken } from '../../keys/tokens/workers/swapping-token.ts';
 import type { OperatorClock } from './clock-service.ts';
-import { type OperatorMethods, requireReason, truncateForAudit } from './operator-methods.ts';
+import { type OperatorMethods, requireReason } from './operator-methods.ts';
 import type { WorkerServices } from './worker-service.ts';
 
 export function servePinDates(
@@ -23,11 +23,10 @@ export function servePinDates(
     const { serial, role, revision } = date;
     const changedAt = new Date(date.since).toISOString();
     const before = describePinAge(pinDates.ageOf(token)).pinSince;
-    const why = truncateForAudit(request.reason);
     permission.recheck();
     const { leafIndex } = await change(
       permission,
-      { token: token.name, serial, role, changedAt, before, revision, why },
+      { token: token.name, serial, role, changedAt, before, revision, why: request.reason },
       () => pinDates.declare(date),
       { kind: 'token' },
     );

@@ -16,7 +16,7 @@ import type { Encodable, ResponseOf } from '../../proto/message-types.ts';
 import type { PendingProposal, StagePlan } from '../../state/tables/activation-rows.ts';
 import type { KeyUse } from '../workload/key-use.ts';
 import type { OperatorClock } from './clock-service.ts';
-import { type OperatorMethods, operatorOf, type Permission } from './operator-methods.ts';
+import { type OperatorMethods, operatorOf, type Permission, requireReason } from './operator-methods.ts';
 
 /** Returns why an announced edit of lastmile.yaml is not recorded, or undefined. */
 export type CheckConfigEdit = (edit: PolicyEdit) => Promise<string | undefined>;
@@ -131,7 +131,6 @@ const NOT_CLUSTERED = 'staged rollouts need a cluster, and this broker is standa
 const MAX_STEPS = 8;
 const MAX_HOLD_SECONDS = 86_400;
 const HASH = /^sha256:[0-9a-f]{64}$/;
-const MAX_REASON_BYTES = 256;
 const DEFAULT_LIMIT = 50;
 const MAX_LIMIT = 1000;
 /** Limits the differences in the response. The full list is stored with the approval request. */
@@ -364,15 +363,6 @@ function parseExplainRequest(
   } catch (cause) {
     if (!(cause instanceof ExplainQueryError)) throw cause;
     throw new Failure('REQUEST_INVALID', cause.message, { cause });
-  }
-}
-
-function requireReason(reason: string): void {
-  if (reason.trim() === '' || Buffer.byteLength(reason) > MAX_REASON_BYTES) {
-    throw new Failure(
-      'REQUEST_INVALID',
-      'a reason of at most 256 bytes is required: it is recorded in the audit log',
-    );
   }
 }
 

@@ -46,7 +46,7 @@ export function serveDismissals(
     const clients = undo ? [] : services.clients.due().filter(({ id }) => names.includes(id));
     requireFound(request, [...lines.map(({ firstKey }) => firstKey), ...clients.map(({ id }) => id)]);
     const detail = {
-      why: truncateForAudit(reason),
+      why: reason,
       action: undo ? 'undo' : 'dismiss',
       lines: lines.map((line) => ({ ...line })),
       clients: clients.map(({ id, notAfter }) => ({ id, notAfter })),

@@ -44,7 +44,7 @@ export function serveRepairs(
     if (origins.length > MAX_ORIGINS)
       throw new Failure('REQUEST_INVALID', `a cluster has at most ${MAX_ORIGINS} brokers`);
     const detail = {
-      why: truncateForAudit(reason),
+      why: reason,
       without: truncateForAudit(origins.join(' ')),
       nothingLost,
     };
@@ -60,7 +60,7 @@ export function serveRepairs(
 
   serve('Admin', 'RewriteJournal', async ({ reason }, permission) => {
     const cluster = requireCluster(reason);
-    const { value, leafIndex } = await change(permission, { why: truncateForAudit(reason) }, async (note) => {
+    const { value, leafIndex } = await change(permission, { why: reason }, async (note) => {
       const version = await cluster.rewriteJournal();
       note({ version });
       return version;

@@ -178,10 +178,10 @@ export function serveTenants({ serve, change, position }: OperatorMethods, servi
     requireReason(reason);
     const { value, leafIndex } = await change(
       permission,
-      { tenant, file: `sha256:${hash('sha256', content)}`, why: truncateForAudit(reason) },
+      { tenant, file: `sha256:${hash('sha256', content)}`, why: reason },
       async () => ({
         warnings: await check(file, name),
-        ...(await apply(file, permission, { why: truncateForAudit(reason), base: request.base })),
+        ...(await apply(file, permission, { why: reason, base: request.base })),
       }),
     );
     return { tenant, ...value, log: position(leafIndex) };

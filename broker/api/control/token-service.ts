@@ -42,7 +42,7 @@ export function serveTokens({ serve, change, position }: OperatorMethods, servic
     requireReason(reason);
     const { leafIndex } = await change(
       permission,
-      { token: truncateForAudit(token), why: truncateForAudit(reason) },
+      { token: truncateForAudit(token), why: reason },
       () => services.unblockToken(token),
       {
         kind: 'token',
@@ -54,7 +54,7 @@ export function serveTokens({ serve, change, position }: OperatorMethods, servic
     requireReason(reason);
     const { leafIndex } = await change(
       permission,
-      { token: truncateForAudit(token), serial: truncateForAudit(serial), why: truncateForAudit(reason) },
+      { token: truncateForAudit(token), serial: truncateForAudit(serial), why: reason },
       () => services.acceptToken(token, serial),
       { kind: 'token' },
     );
@@ -67,7 +67,7 @@ export function serveTokens({ serve, change, position }: OperatorMethods, servic
       permission,
       {
         token: truncateForAudit(token),
-        why: truncateForAudit(reason),
+        why: reason,
         ...(stranded === 0 ? {} : { stranded }),
       },
       () => services.drainToken(token, () => requireStranded(services, token, stranded)),
@@ -79,7 +79,7 @@ export function serveTokens({ serve, change, position }: OperatorMethods, servic
     requireReason(reason);
     const { leafIndex } = await change(
       permission,
-      { token: truncateForAudit(token), why: truncateForAudit(reason) },
+      { token: truncateForAudit(token), why: reason },
       () => services.undrainToken(token),
       { kind: 'token' },
     );

@@ -5,12 +5,7 @@ import { isLoggedIn } from '../../keys/token-keys.ts';
 import type { SwappingToken } from '../../keys/tokens/workers/swapping-token.ts';
 import type { TokenWorkers } from '../../keys/tokens/workers/token-workers.ts';
 import type { HoldLoginsRequest__Output } from '../../proto/gen/lastmile/v1/HoldLoginsRequest.ts';
-import {
-  type OperatorMethods,
-  type Permission,
-  requireReason,
-  truncateForAudit,
-} from './operator-methods.ts';
+import { type OperatorMethods, type Permission, requireReason } from './operator-methods.ts';
 
 export interface WorkerServices {
   readonly workers: () => TokenWorkers;
@@ -35,7 +30,7 @@ export function serveWorkers(
     const detail = {
       token: token.name,
       serial: token.knownSerial ?? '',
-      why: truncateForAudit(request.reason),
+      why: request.reason,
       ...more,
     };
     const { leafIndex } = await change(permission, detail, () => run(token), { kind: 'token' });
@@ -65,7 +60,7 @@ export function serveWorkers(
     const named = [...new Set(tokens.map((word) => workers().named(word)))];
     const { value, leafIndex } = await change(
       permission,
-      { tokens: named.map(({ name }) => name), trialSeconds, why: truncateForAudit(reason) },
+      { tokens: named.map(({ name }) => name), trialSeconds, why: reason },
       () => workers().modules.swap(named, trialSeconds * 1000),
       { kind: 'token' },
     );

@@ -101,7 +101,7 @@ export function serveFindings(
       throw unknownFinding(id, otherOrigins());
     });
     const ids = named.filter(({ acknowledged }) => !acknowledged).map(({ id }) => id);
-    const detail = { ids, why: truncateForAudit(request.reason), misuse: request.misuse || undefined };
+    const detail = { ids, why: request.reason, misuse: request.misuse || undefined };
     // The outcome entry is the change itself.
     const { leafIndex } = await change(permission, detail, () => undefined);
     await monitor.apply(leafIndex);
@@ -124,11 +124,7 @@ export function serveFindings(
     const pattern = ended
       ? { ...ended, until: new Date().toISOString() }
       : newPattern(request, permission.caller.identity.spiffeId.id);
-    const { leafIndex } = await change(
-      permission,
-      { pattern, why: truncateForAudit(request.reason) },
-      () => undefined,
-    );
+    const { leafIndex } = await change(permission, { pattern, why: request.reason }, () => undefined);
     await monitor.apply(leafIndex);
     await monitor.share();
     const { id, until } = pattern;
@@ -171,7 +167,7 @@ function newPattern(
     since: new Date(now).toISOString(),
     until: new Date(end).toISOString(),
     by,
-    reason: truncateForAudit(reason),
+    reason,
   };
 }
 

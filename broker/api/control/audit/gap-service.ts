@@ -12,7 +12,7 @@ import { ACCEPTED_GAP, contains } from '../../../audit/query/accepted-gaps.ts';
 import type { AcceptedGap } from '../../../audit/query/queries.ts';
 import type { LogReader } from '../../../audit/reader/log-reader.ts';
 import { Failure } from '../../../common/errors/failure.ts';
-import { type OperatorMethods, operatorOf, requireReason, truncateForAudit } from '../operator-methods.ts';
+import { type OperatorMethods, operatorOf, requireReason } from '../operator-methods.ts';
 import { gapRequest } from './gap-approval.ts';
 
 /** Where accepted gaps are kept, besides the entry of the request. */
@@ -37,10 +37,11 @@ export function serveGaps({ serve, change, position }: OperatorMethods, services
   serve('Admin', 'AcceptGap', async ({ origin, since, until, reason }, permission) => {
     requireReason(reason);
     const at = new Date().toISOString();
-    const why = truncateForAudit(reason);
-    const gap = validGap({ origin, since, until, by: operatorOf(permission), at, leaf: 0, reason: why });
-    const { value, leafIndex } = await change(permission, { origin, since, until, at, why }, (note, leaf) =>
-      accept(services, { ...gap, leaf }, note, permission.recheck),
+    const gap = validGap({ origin, since, until, by: operatorOf(permission), at, leaf: 0, reason });
+    const { value, leafIndex } = await change(
+      permission,
+      { origin, since, until, at, why: reason },
+      (note, leaf) => accept(services, { ...gap, leaf }, note, permission.recheck),
     ).finally(() => services.reader.history.refresh());
     return { ...value, log: position(leafIndex) };
   });

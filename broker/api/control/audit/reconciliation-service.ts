@@ -4,12 +4,7 @@ import { Failure } from '../../../common/errors/failure.ts';
 import { findingText, problemsOf } from '../../../incident/reconciliation/alarms.ts';
 import type { Reconciler } from '../../../incident/reconciliation/reconciler.ts';
 import type { Finding } from '../../../incident/reconciliation/records.ts';
-import {
-  type OperatorMethods,
-  type Permission,
-  requireReason,
-  truncateForAudit,
-} from '../operator-methods.ts';
+import { type OperatorMethods, type Permission, requireReason } from '../operator-methods.ts';
 
 export function serveReconciliation(
   { serve, auditRead, change, position }: OperatorMethods,
@@ -36,15 +31,11 @@ export function serveReconciliation(
     const accounts = reconciler.accounts.filter(({ name, serial }) => token === name || token === serial);
     if (accounts.length === 0)
       throw new Failure('REQUEST_INVALID', 'there is no token of that name or serial');
-    const { value, leafIndex } = await change(
-      permission,
-      { token, why: truncateForAudit(reason) },
-      async (note) => {
-        const findings = await reconciler.acknowledge(accounts);
-        note({ findings: findings.length });
-        return findings;
-      },
-    );
+    const { value, leafIndex } = await change(permission, { token, why: reason }, async (note) => {
+      const findings = await reconciler.acknowledge(accounts);
+      note({ findings: findings.length });
+      return findings;
+    });
     return { findings: value.map(describe), log: position(leafIndex) };
   });
 }

@@ -5,7 +5,7 @@ import type { AddAuditDetail } from '../../../audit/entry/audited-change.ts';
 import { logOrigin, memberKey } from '../../../common/config/values.ts';
 import { Failure } from '../../../common/errors/failure.ts';
 import type { ListedMember } from '../../../state/tables/member-rows.ts';
-import { type OperatorMethods, operatorOf, requireReason, truncateForAudit } from '../operator-methods.ts';
+import { type OperatorMethods, operatorOf, requireReason } from '../operator-methods.ts';
 
 export interface MembershipRequest {
   /** The administrator's SPIFFE ID. */
@@ -58,12 +58,11 @@ export function serveMembership(
     requireValid('the public key', memberKey(), publicKey);
     const replaced = replaces === '' ? undefined : replaces;
     if (replaced !== undefined) requireValid('the origin to replace', logOrigin(), replaced);
-    const why = truncateForAudit(reason);
-    const detail = { why, member: origin, publicKey, replaces: replaced };
+    const detail = { why: reason, member: origin, publicKey, replaces: replaced };
     const { value, leafIndex } = await change(permission, detail, (note) =>
       cluster.add({ origin, publicKey }, replaced, {
         by: operatorOf(permission),
-        why,
+        why: reason,
         note,
         recheck: permission.recheck,
       }),
@@ -74,9 +73,8 @@ export function serveMembership(
   serve('Admin', 'RemoveClusterMember', async ({ origin, reason }, permission) => {
     const cluster = requireCluster(reason);
     requireValid('the origin', logOrigin(), origin);
-    const why = truncateForAudit(reason);
-    const { value, leafIndex } = await change(permission, { why, member: origin }, (note) =>
-      cluster.remove(origin, { by: operatorOf(permission), why, note, recheck: permission.recheck }),
+    const { value, leafIndex } = await change(permission, { why: reason, member: origin }, (note) =>
+      cluster.remove(origin, { by: operatorOf(permission), why: reason, note, recheck: permission.recheck }),
     );
     return { removed: value, log: position(leafIndex) };
   });

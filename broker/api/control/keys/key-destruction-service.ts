@@ -69,7 +69,7 @@ export function serveKeyDestruction(
       version,
       abandoned: abandon,
       by: operatorOf(permission),
-      reason: truncateForAudit(reason),
+      reason,
     };
     // Include these only when set, so that approvals given before the fields existed still match.
     const overrides = {

@@ -56,7 +56,7 @@ export function serveKeyLifecycle(
     const other = { ...changes, ...vouched };
     const { value, leafIndex } = await change(
       permission,
-      { tokens: tokens.slice(0, 16).map(truncateForAudit), why: truncateForAudit(reason), ...other },
+      { tokens: tokens.slice(0, 16).map(truncateForAudit), why: reason, ...other },
       (note) =>
         versionWithKeyApproval(
           services,
@@ -83,7 +83,7 @@ export function serveKeyLifecycle(
       const way = stillDecrypt === true ? (`${transition} --still-decrypt` as Transition) : transition;
       requireReason(reason);
       if (version === 0) throw new Failure('REQUEST_INVALID', 'a version number is required');
-      const lost = { key, version, by: operatorOf(permission), reason: truncateForAudit(reason) };
+      const lost = { key, version, by: operatorOf(permission), reason };
       // A compromised key is replaced immediately, unless its rotation needs approval.
       const isReplaced =
         transition === 'compromise' &&
@@ -101,7 +101,7 @@ export function serveKeyLifecycle(
       using waits = new DisposableStack();
       const { value, leafIndex } = await change(
         permission,
-        { version, ...target, why: truncateForAudit(reason) },
+        { version, ...target, why: reason },
         (note) =>
           versionWithKeyApproval(
             services,

@@ -11,7 +11,7 @@ import {
 } from '../../../keys/retirement/retirement.ts';
 import type { VersionRetirement } from '../../../proto/gen/lastmile/v1/VersionRetirement.ts';
 import { isRetired } from '../../../state/tables/key-rows.ts';
-import { type OperatorMethods, requireReason, truncateForAudit } from '../operator-methods.ts';
+import { type OperatorMethods, requireReason } from '../operator-methods.ts';
 
 export interface RetirementServices {
   readonly catalog: Pick<KeyCatalog, 'find' | 'versions'>;
@@ -46,7 +46,7 @@ export function serveKeyRetirement(
       if (leftBecause === '' && !wasRetired && !dryRun)
         await change(
           permission,
-          { version, olderThanSeconds, why: truncateForAudit(reason) },
+          { version, olderThanSeconds, why: reason },
           async (note) => note({ settings: settingsOf(await retirement.retire(one)) }),
           { key },
         );

@@ -58,16 +58,15 @@ export function serveKeyRotations(
     const { changes, vouched } = nextSettings(services, key, requested, request);
     const { overlapMs, keepMs } = rotationDurations(request);
     const by = operatorOf(permission);
-    const why = truncateForAudit(reason);
     // Include `noWait` only when set, so that approvals given before the field existed still match.
     const options = { ...changes, ...vouched, ...(noWait ? { noWait } : {}) };
     const wanted = { overlapMs: overlapMs ?? null, keepMs: keepMs ?? null, ...options };
     const asked = { method: 'Admin.RotateKey', key, wanted } as const;
-    const rotation = { key, by, reason: why, overlapMs, keepMs, isUrgent: noWait, changes, ...vouched };
+    const rotation = { key, by, reason, overlapMs, keepMs, isUrgent: noWait, changes, ...vouched };
     const { value, leafIndex } = await change(
       permission,
       {
-        why,
+        why: reason,
         ...(overlapMs === undefined ? {} : { overlapMs }),
         ...(keepMs === undefined ? {} : { keepMs }),
         ...options,
@@ -90,7 +89,7 @@ export function serveKeyRotations(
     requireReason(reason);
     const { leafIndex } = await change(
       permission,
-      { version, why: truncateForAudit(reason) },
+      { version, why: reason },
       () => rotations.confirm(key, version),
       { key: truncateForAudit(key) },
     );
@@ -107,8 +106,8 @@ export function serveKeyRotations(
       requireReason(reason);
       const { value, leafIndex } = await change(
         permission,
-        { why: truncateForAudit(reason) },
-        () => run(key, operatorOf(permission), truncateForAudit(reason)),
+        { why: reason },
+        () => run(key, operatorOf(permission), reason),
         {
           key: truncateForAudit(key),
         },

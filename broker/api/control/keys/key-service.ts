@@ -159,7 +159,7 @@ export function serveKeys({ serve, change, position }: OperatorMethods, services
       {
         token: truncateForAudit(tokenSerial),
         ...(keys.length === 0 ? {} : { keys: keys.slice(0, MAX_AUDITED_NAMES).map(truncateForAudit) }),
-        why: truncateForAudit(reason),
+        why: reason,
       },
       async (note) => {
         const outcome = await services.administration.takeOff(tokenSerial, keys);

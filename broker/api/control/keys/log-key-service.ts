@@ -14,7 +14,7 @@ export function serveLogKey({ serve, change, position }: OperatorMethods, servic
   serve('Admin', 'RotateLogKey', async (request, permission) => {
     requireReason(request.reason);
     const { noWait } = request;
-    const [reason, token] = [truncateForAudit(request.reason), truncateForAudit(request.token)];
+    const [reason, token] = [request.reason, truncateForAudit(request.token)];
     const { overlapMs } = rotationDurations(request);
     const algorithm = truncateForAudit(request.algorithm);
     // Include the algorithm only when set, so that approvals given before the field existed still match.

@@ -3,7 +3,7 @@
 import type { KeyCatalog } from '../../../keys/key-catalog.ts';
 import { isDestroyedOrDestroying } from '../../../keys/key-state.ts';
 import type { MinDecryptVersions } from '../../../keys/lifecycle/min-decrypt-versions.ts';
-import { type OperatorMethods, requireReason, truncateForAudit } from '../operator-methods.ts';
+import { type OperatorMethods, requireReason } from '../operator-methods.ts';
 import { type KeyApprovalServices, withKeyApproval } from './key-approval.ts';
 
 interface MinDecryptServices extends KeyApprovalServices {
@@ -28,7 +28,7 @@ export function serveMinDecrypt(
       const asked = { method: `Admin.${method}`, key, wanted } as const;
       const { leafIndex } = await change(
         permission,
-        { ...wanted, why: truncateForAudit(reason) },
+        { ...wanted, why: reason },
         (note) =>
           withKeyApproval(services, permission, asked, note, ({ recheck }) =>
             minDecrypt.change(key, previous, version, recheck),

@@ -175,8 +175,7 @@ function checkVerifiers(
   const { publication, rotation } = terms ?? {};
   const audience = audienceRejection(next, terms);
   if (audience !== undefined) throw new Failure('REQUEST_INVALID', audience);
-  const vouched =
-    verifiersChecked.trim() === '' ? undefined : { verifiersChecked: truncateForAudit(verifiersChecked) };
+  const vouched = verifiersChecked.trim() === '' ? undefined : { verifiersChecked };
   if (vouched !== undefined && overruleWorkloads) return { ...vouched, overruleWorkloads };
   const { verifiers, hasOthers } = consumers.verifiersOf(key, rotation?.lookbackMs ?? LOOKBACK_MS);
   const against = workloadRejection(next, key, verifiers);

@@ -49,7 +49,7 @@ export function servePlans({ serve, change, position }: OperatorMethods, service
 
   serve('Admin', 'StartRotationPlan', async (request, permission, call) => {
     requireReason(request.reason);
-    const who = { by: operatorOf(permission), reason: truncateForAudit(request.reason) };
+    const who = { by: operatorOf(permission), reason: request.reason };
     const {
       question: query,
       settings,
@@ -134,10 +134,8 @@ export function servePlans({ serve, change, position }: OperatorMethods, service
   ] as const) {
     serve('Admin', method, async ({ plan, reason }, permission) => {
       requireReason(reason);
-      const { leafIndex } = await change(
-        permission,
-        { plan: truncateForAudit(plan), why: truncateForAudit(reason) },
-        () => plans()[verb](plan),
+      const { leafIndex } = await change(permission, { plan: truncateForAudit(plan), why: reason }, () =>
+        plans()[verb](plan),
       );
       return { plan: describePlan(plans().progress(plan), 'in short'), log: position(leafIndex) };
     });
@@ -186,7 +184,7 @@ function parseSettings(
       };
     },
   };
-  const vouching = { verifiersChecked: truncateForAudit(verifiersChecked), overruleWorkloads };
+  const vouching = { verifiersChecked, overruleWorkloads };
   const wanted = {
     ...times,
     noWait,

@@ -66,7 +66,7 @@ export function serveReadmission(
       {
         token: truncateForAudit(name),
         ...(accept === '' ? {} : { accept: truncateForAudit(accept) }),
-        why: truncateForAudit(reason),
+        why: reason,
       },
       () => {
         const token = unfrozen(name);
@@ -86,7 +86,7 @@ export function serveReadmission(
     requireReason(reason);
     const { value, leafIndex } = await change(
       permission,
-      { version, token: truncateForAudit(token), why: truncateForAudit(reason) },
+      { version, token: truncateForAudit(token), why: reason },
       async (note) => {
         const known = version === 0 ? undefined : catalog.find(key, version);
         if (known === undefined)
@@ -109,7 +109,7 @@ export function serveReadmission(
     requireReason(request.reason);
     const { leafIndex } = await change(
       permission,
-      { why: truncateForAudit(request.reason) },
+      { why: request.reason },
       (note) => replenish(services, permission, request, note),
       { key: truncateForAudit(request.key) },
     );
@@ -128,7 +128,7 @@ async function replenish(
   const { key } = request;
   if (catalog.versions(key).length === 0)
     throw new Failure('REQUEST_INVALID', 'there is no key of that name');
-  const asked = { key, by: operatorOf(permission), reason: truncateForAudit(request.reason) };
+  const asked = { key, by: operatorOf(permission), reason: request.reason };
   const rotation = rotations.of(key);
   const prepareAgain = (version: number, hurryMs?: number, recheck?: () => void) =>
     rotations.replaceLost({ ...asked, version, hurryMs, wasActive: false }, recheck);

@@ -17,12 +17,7 @@ import { MAX_UNKNOWN_OBJECTS } from '../../../proto/methods.ts';
 import type { Port } from '../../../state/sqlite/port.ts';
 import type { BudgetRows } from '../../../state/tables/budget-rows.ts';
 import type { Dismissals } from '../../../state/tables/object-dismissals.ts';
-import {
-  type OperatorMethods,
-  type Permission,
-  requireReason,
-  truncateForAudit,
-} from '../operator-methods.ts';
+import { type OperatorMethods, type Permission, requireReason } from '../operator-methods.ts';
 import { withKeyApproval } from './key-approval.ts';
 import { describeVersion } from './key-description.ts';
 import type { KeyServices } from './key-service.ts';
@@ -135,7 +130,7 @@ export function serveUnknownVersions(
     const { request, replicas } = plan;
     const { value } = await change(
       permission,
-      { ...approvedFacts(plan), why: truncateForAudit(reason) },
+      { ...approvedFacts(plan), why: reason },
       async (note) => {
         const version = await services.administration.adoptUnknown(request, replicas, state, recheck);
         note({ settings: settingsOf(version) });
@@ -167,7 +162,7 @@ export function serveUnknownVersions(
       throw new Failure('REQUEST_INVALID', `name between 1 and ${MAX_UNKNOWN_OBJECTS} objects`);
     return change(
       permission,
-      { why: truncateForAudit(reason) },
+      { why: reason },
       async (note) => {
         const objects = await selected(unknown.versions, request);
         note({ objects: objects.map((one) => ({ ...nameOf(one), ckaId: one.ckaId.slice(0, 64) })) });
