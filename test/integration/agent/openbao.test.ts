@@ -1,6 +1,6 @@
 // @module-tag slow
 
-/** Follows the page on OpenBao, with the requests that its `transit` plug-in 2.1.1 sends in place of `bao`. */
+/** Follows the page on OpenBao, with the requests that its `transit` plug-in 2.1.2 sends in place of `bao`. */
 
 import { constants, createHash, createPublicKey, verify } from 'node:crypto';
 import { once } from 'node:events';
@@ -15,6 +15,8 @@ import { type RunningInstance, startInstance } from '../../fakes/instance/instan
 import { BILLING } from '../../fakes/instance/instance-clients.ts';
 
 const MESSAGE = Buffer.from('the signed part of a certificate');
+/** The page has the alias `root-1`. The other keys get theirs in the same way. */
+const OTHER_KEYS = ['es256', 'es384', 'es512', 'rs256', 'ps256', 'ed25519', 'states', 'unknown', 'pairs'];
 let instance: RunningInstance;
 let agent: Awaited<ReturnType<typeof startAgent>>;
 let guide: Guide;
@@ -27,7 +29,15 @@ beforeAll(async () => {
   await appendFile(join(cwd, 'next.yaml'), guide.take('1.').replace('rules:', ''));
   await guide.next('1.');
   const command = guide.take('2.').replace(/ --socket \S+/, '');
-  agent = await startAgent([...command.split(' ').slice(1), '--instance', cwd, '--timeout', '60s']);
+  const aliases = ['jwt=payments/jwt', ...OTHER_KEYS.map((name) => `${name}=openbao/${name}`)];
+  agent = await startAgent([
+    ...command.split(' ').slice(1),
+    ...aliases.flatMap((alias) => ['--alias', alias]),
+    '--instance',
+    cwd,
+    '--timeout',
+    '60s',
+  ]);
 });
 afterAll(async () => {
   await agent?.stop();
@@ -50,17 +60,36 @@ async function transit(path, body?) {
   return { status: response.statusCode, ...(await json(response)) };
 }
 
-const exported = (key, version) => transit(`export/public-key/${key}/${version}?format=der`);
+/** The plug-in ignores slashes at the ends of its `name`, and sends no request if any other remains. */
+function configured(name: string): string {
+  const trimmed = name.replace(/^\/+|\/+$/g, '');
+  if (/^\.{0,2}$|\//.test(trimmed)) throw new Error(`the plug-in refuses the name ${name}`);
+  return trimmed;
+}
+
+const aliasOf = (key: string): string => configured(key.replace(/^(openbao|payments)\//, ''));
+
+const exported = (key, version) => transit(`export/public-key/${aliasOf(key)}/${version}?format=der`);
 
 function sign(key, bits, more = { signature_algorithm: 'pkcs1v15' }) {
   const input = bits ? createHash(`sha${bits}`).update(MESSAGE).digest() : MESSAGE;
   const hashing = bits ? { hash_algorithm: `sha2-${bits}`, prehashed: true } : { prehashed: false };
-  return transit(`sign/${key}`, { key_version: '1', input: input.toString('base64'), ...hashing, ...more });
+  return transit(`sign/${aliasOf(key)}`, {
+    key_version: '1',
+    input: input.toString('base64'),
+    ...hashing,
+    ...more,
+  });
 }
 
 test("the page's check shows the public key", async () => {
   await guide.next('2.', { '/run/lastmile-agent/transit.sock': agent.socket });
-  expect(guide.without('3.').left()).toEqual([]);
+});
+
+test('the plug-in accepts the name that the page gives it, and the agent signs under that name', async () => {
+  const [, name = ''] = / name=(\S+)/.exec(guide.take('3.')) ?? [];
+  expect((await sign(configured(name), 384)).status).toBe(200);
+  expect(guide.left()).toEqual([]);
 });
 
 test.each([
