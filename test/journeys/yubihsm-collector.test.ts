@@ -23,6 +23,27 @@ beforeAll(async () => {
 });
 afterAll(() => opened.disposeAsync());
 
+it('neither the collector nor the page raises a level under force-audit, which would stop the device', async () => {
+  const forceAudit = (level: string) =>
+    administer(`--action put-option --opt-name force-audit --opt-value ${level}`);
+  const command = collect('--auth-key 1 --password-file administrator.password');
+  await forceAudit('01');
+  const { code, err } = await site.attempt(command);
+  expect([code, err]).toEqual([2, expect.stringContaining('force-audit to 00')]);
+  expect(err).not.toContain('command-audit to');
+
+  const levels = device.log.levels();
+  const [check = ''] = site.guide('docs/hsm/yubihsm.md').take('Prepare the device').split('\n(umask');
+  const filled = check.replaceAll('--connector http://127.0.0.1:12345', `${connector} --password password`);
+  expect((await site.attempt(filled)).code).toBe(1);
+  expect(device.log.levels()).toEqual(levels);
+
+  await administer('--action put-option --opt-name command-audit --opt-value 5001');
+  for (let i = 0; i < 62; i++) device.log.record({ command: 0x50, authKey: 1 });
+  expect(await site.attempt(command)).toMatchObject({ code: 2, err: expect.stringContaining('log is full') });
+  device.log.reset();
+});
+
 it('exits without a usage log while the device does not log key uses, and prints the value that the page sets', async () => {
   const { code, err } = await site.attempt(collect('--auth-key 1 --password-file administrator.password'));
   expect(code).toBe(2);

@@ -1,7 +1,7 @@
 /**
  * A mock of yubihsm-connector with one YubiHSM 2. The firmware is not public, so codes and layouts follow Yubico's clients:
  * Yubico/python-yubihsm and lib/ in Yubico/yubihsm-shell. Change it only to match those, never to suit the broker.
- * It has no key import, wrapping, AES operations or forced auditing. Authentication keys differ only in their passwords,
+ * It has no key import, wrapping, AES operations or freeing of log entries. Authentication keys differ only in their passwords,
  * and in whether they may use the log and the options or do anything else.
  * Its attestations have only the extensions for the firmware, serial number, origin and exportability.
  */
@@ -56,6 +56,7 @@ const ERROR = {
   storageFailed: 0x07,
   wrongLength: 0x08,
   insufficientPermissions: 0x09,
+  logFull: 0x0a,
   objectNotFound: 0x0b,
   invalidId: 0x0c,
   objectExists: 0x11,
@@ -82,6 +83,7 @@ const SESSION_NEEDS: Record<number, bigint> = {
   [COMMAND.getOption]: CAPABILITY.getOption,
   [COMMAND.setOption]: CAPABILITY.setOption,
 };
+const FORCE_AUDIT = 1;
 const COMMAND_AUDIT = 3;
 const ORIGIN = { generated: 1, imported: 2 };
 
@@ -305,6 +307,7 @@ export class YubiHsm extends MockDevice {
   #runAs({ capabilities }: StoredObject, command: number, payload: Buffer): Buffer {
     const needed = SESSION_NEEDS[command] ?? ~(CAPABILITY.logEntries | CAPABILITY.getOption);
     if (command !== COMMAND.closeSession && (capabilities & needed) === 0n) refuse('insufficientPermissions');
+    if (this.log.blocks(command)) refuse('logFull');
     return this.#run(command, payload);
   }
 
@@ -351,8 +354,11 @@ export class YubiHsm extends MockDevice {
       case COMMAND.logEntries:
         return this.log.read();
       case COMMAND.getOption:
+        if (payload[0] === FORCE_AUDIT) return Buffer.of(this.log.forceAudit);
         return payload[0] === COMMAND_AUDIT ? this.log.levels() : refuse('invalidData');
       case COMMAND.setOption:
+        if (payload[0] === FORCE_AUDIT)
+          return this.log.setForceAudit(payload[3]!) ? EMPTY : refuse('invalidData');
         return payload[0] === COMMAND_AUDIT && this.log.setLevels(payload.subarray(3))
           ? EMPTY
           : refuse('invalidData');

@@ -16,7 +16,7 @@ import type { CliContext } from '../../../../shared/context.ts';
 import type { FlagsOf } from '../../../../shared/options.ts';
 import { json, printable, write } from '../../../../shared/output.ts';
 import { type Collected, Collector } from './collector.ts';
-import { readDevice, SETUP_PAGE } from './shell.ts';
+import { readDevice, readForceAudit, SETUP_PAGE } from './shell.ts';
 
 const OPTIONS = {
   '--connector <url>': { help: 'URL of the yubihsm-connector', parse: connectorUrl, required: true },
@@ -89,6 +89,7 @@ function collectorOf(context: CliContext, flags: Flags, path: string): Collector
   };
   return new Collector({
     read: () => readDevice(settings),
+    readForceAudit: () => readForceAudit(settings),
     path,
     otherMembers: flags.otherMemberKey,
     maxSilenceSeconds: flags.maxSilence,

@@ -33,7 +33,13 @@ function collect(otherMembers: number[] = []) {
     );
     return { serial, levels, ring: device.entries.map(parseEntry) };
   };
-  return new Collector({ read, path, otherMembers, maxSilenceSeconds: 60 }).collect();
+  return new Collector({
+    read,
+    readForceAudit: async () => device.forceAudit,
+    path,
+    otherMembers,
+    maxSilenceSeconds: 60,
+  }).collect();
 }
 
 /** Returns what the broker's parser finds since the previous call. */
@@ -69,6 +75,18 @@ it('starts a private file with a gap and a heartbeat, and without the uses from 
     /^# gap .*without an earlier position\n# heartbeat .* entry=3:\w{32}\n$/,
   );
   expect(statSync(path).mode & 0o777).toBe(0o600);
+});
+
+it.each([
+  [1, 'force-audit to 00'],
+  [2, 'do not use the collector'],
+])('refuses force-audit %i, whether or not key uses are logged', async (level, advice) => {
+  device.forceAudit = level;
+  const refusal = { exitCode: 2, advice: expect.stringContaining(advice) };
+  await expect(collect()).rejects.toMatchObject(refusal);
+  device.reset();
+  device.forceAudit = level;
+  await expect(collect()).rejects.toMatchObject(refusal);
 });
 
 it('writes each successful key use once, with its type, and nothing for other entries', async () => {

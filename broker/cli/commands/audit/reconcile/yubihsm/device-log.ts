@@ -36,8 +36,8 @@ const FIELD_BYTES = 16;
 const RING_ENTRIES = 62;
 const SUCCESS = 0x80;
 const RESET = 0xff;
-/** At this level, only a factory reset stops the logging of a command, and that deletes the keys. */
-const PERMANENT = 2;
+/** At this level, only a factory reset turns an option off, and that deletes the keys. */
+export const PERMANENT = 2;
 
 /** The commands that use a kind of key that Lastmile can manage on this device. */
 const KEY_USES: ReadonlyMap<number, KeyUse> = new Map([
