@@ -101,8 +101,9 @@ export function serveCertificates(
     const { rows, adopted, selection, ...page } = await toRevoke(services, request);
     const found = [...rows, ...adopted.map((one) => ({ ...one, revokedAt: 0, reasonCode: 0 }))];
     const fresh = found.filter(({ revokedAt }) => revokedAt === 0);
-    if (request.dryRun || fresh.length === 0)
+    if (request.dryRun || fresh.length === 0) {
       await auditRead(permission, { why: request.reason, dryRun: request.dryRun, found: found.length });
+    }
     const withCrls = async (crls: Crls) => {
       if (page.continueBefore !== 0) return { crls };
       const requested = selection === undefined ? [found] : pagesOf(services, selection);

@@ -43,13 +43,14 @@ export function serveKeyRetirement(
     for (const [one, leftBecause = ''] of reasons) {
       const { version } = one;
       const wasRetired = isRetired(one);
-      if (leftBecause === '' && !wasRetired && !dryRun)
+      if (leftBecause === '' && !wasRetired && !dryRun) {
         await change(
           permission,
           { version, olderThanSeconds, why: reason },
           async (note) => note({ settings: settingsOf(await retirement.retire(one)) }),
           { key },
         );
+      }
       versions.push({ version, wasRetired, leftBecause, keepBecause: destructionObstacle(one) ?? '' });
     }
     return { versions, more: old.length > page.length };
