@@ -352,6 +352,8 @@ export interface PolicySet extends ApprovalPolicy {
    * dry run does not count.
    */
   worksFrom(spiffeId: string, address: string, now: number): boolean;
+  /** True if some allow rules of the workload have `networks`, and none of those has the address. */
+  missesNetworks(spiffeId: string, address: string): boolean;
   /**
    * False if `rule`, or a deny rule, refuses this caller whatever it sends and whenever it calls: for its evidence, its
    * claims or its address. Of `decisionInputs`, only those count. Also false if the outcome depends on comparing the

@@ -326,6 +326,17 @@ class CompiledPolicy implements PolicySet {
     return worksFrom(rules, spiffeId, address, now);
   }
 
+  missesNetworks(spiffeId: string, address: string): boolean {
+    if (this.#table.withNetworks.size === 0) return false;
+    const mine = this.#identity(spiffeId);
+    if (mine === undefined || !this.#hasNetworks(mine)) return false;
+    const allows = [...mine]
+      .map((index) => this.#table.rule(index))
+      .filter(({ effect }) => effect === 'allow');
+    const tied = allows.flatMap(({ dynamic }) => dynamic?.networks ?? []);
+    return tied.length > 0 && !tied.some((networks) => networks.has(address) === true);
+  }
+
   #hasNetworks(rules: ReadonlySet<number>): boolean {
     return this.#isTied.getOrInsertComputed(rules, () => !rules.isDisjointFrom(this.#table.withNetworks));
   }

@@ -12,7 +12,7 @@ import type { RenewalMaterial } from '../../identity/x509/client-trust.ts';
  * | Listening           | gateway | 0           | JSON `{ address, port, pagesPort? }` |
  * | ListenFailed        | gateway | 0           | JSON `{ code, message, isPages? }` |
  * | Open                | gateway | connection  | u16be peer length · peer · (u32be length · DER)*, leaf first |
- * | Place               | broker  | connection  | u8: 1 if the peer is outside its workload's networks. It answers Open, and follows each change |
+ * | Place               | broker  | connection  | u8 index in `PLACES`. It answers Open, and follows each change |
  * | Client              | gateway | connection  | ASCII: the first word of `user-agent`, sent before the first request |
  * | Closed              | gateway | connection  | none |
  * | Reject              | broker  | connection  | UTF-8 reason: close the connection |

@@ -7,7 +7,7 @@ import { type Reply, type Router, refuse } from './router.ts';
 
 export type Routing = Pick<
   Router,
-  'opened' | 'isOutside' | 'noteClient' | 'closed' | 'handle' | 'cancel' | 'endWait'
+  'opened' | 'placeOf' | 'noteClient' | 'closed' | 'handle' | 'cancel' | 'endWait'
 >;
 
 const MAX_BYTES_PER_WORKLOAD = 16 << 20;
@@ -27,8 +27,8 @@ export class HeldRequests implements Routing {
   }
 
   /** The policy is not active yet. */
-  isOutside(): boolean {
-    return false;
+  placeOf(): 'inside' {
+    return 'inside';
   }
 
   noteClient(connection: number, client: string): void {

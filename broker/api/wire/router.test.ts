@@ -369,7 +369,11 @@ describe("a copy outside its workload's networks", () => {
     const answers = [ask('Sign', new Uint8Array(1), 8), ask('Sign')];
     await Promise.all(answers.map(({ arrived }) => arrived));
     expect(answers.flatMap(({ sent }) => sent)).toEqual([{ ok: 'true' }, { ok: 'false' }]);
-    expect([8, CONNECTION, 99].map((one) => router.isOutside(one, undefined))).toEqual([true, false, false]);
+    expect([8, CONNECTION, 99].map((one) => router.placeOf(one, undefined))).toEqual([
+      'outside',
+      'inside',
+      'inside',
+    ]);
   });
 
   it("neither queues nor throttles the original's requests behind its own", async () => {

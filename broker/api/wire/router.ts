@@ -1,7 +1,7 @@
 /** Routes the requests of all connections to their handlers and converts the outcomes to gRPC statuses. */
 
 import { TransientMap } from '../../../hsm-adapters/processes/transient-map.ts';
-import { shareName } from '../../../policy/names/share.ts';
+import { type Place, shareName } from '../../../policy/names/share.ts';
 import type { AuditLog } from '../../audit/entry/entry.ts';
 import { asFailure, brokerShuttingDown, Failure } from '../../common/errors/failure.ts';
 import type { Log } from '../../common/telemetry/log.ts';
@@ -59,6 +59,8 @@ interface RouterOptions extends AuthenticationServices {
   readonly onOverQuota: (connection: number) => void;
   /** True if the workload's rules allow nothing from the peer's address. */
   readonly isOutsideNetworks?: (workload: string, peer: string) => boolean;
+  /** True if some of the workload's rules have networks, and the peer is in none of them. */
+  readonly missesNetworks?: (workload: string, peer: string) => boolean;
   readonly onInternalError: (method: string, error: unknown) => void;
   readonly notServing: () => readonly string[];
   /** Called when a KeyUse request or stream message of an identified caller ends. */
@@ -138,10 +140,13 @@ export class Router {
     this.#callers.set(connection, caller);
   }
 
-  /** True if the peer is outside its workload's networks. `attested` is the ID of a self-signed connection. */
-  isOutside(connection: number, attested: string | undefined): boolean {
+  /** `attested` is the ID of a self-signed connection. */
+  placeOf(connection: number, attested: string | undefined): Place {
     const connected = this.#callers.get(connection);
-    return connected !== undefined && this.#isOutside(attested ?? callerName(connected), connected);
+    if (connected === undefined) return 'inside';
+    const id = attested ?? callerName(connected);
+    if (this.#isOutside(id, connected)) return 'outside';
+    return this.#options.missesNetworks?.(id, connected.peer) === true ? 'untied' : 'inside';
   }
 
   noteClient(connection: number, client: string): void {

@@ -204,7 +204,8 @@ async function startGroup(
       }
     },
     // Roles have no networks.
-    isOutside: (connection, attested) => role === 'workload' && router.isOutside(connection, attested),
+    placeOf: (connection, attested) =>
+      role === 'workload' ? router.placeOf(connection, attested) : 'inside',
     onClient: (connection, client) => router.noteClient(connection, client),
     onClosed: (connection) => {
       connections.closed(connection);

@@ -188,6 +188,7 @@ export function createRouter(
     keyUses: parts.failingRequests,
     onAuthenticated: (connection, spiffeId) => connections.attested(connection, spiffeId),
     isOutsideNetworks,
+    missesNetworks: (id, peer) => policy.current.missesNetworks(id, hostOfPeer(peer)),
     onOverQuota: (connection) => connections.reject(connection, 'too many refused requests'),
     onInternalError: (method, error) =>
       log('error', 'internal error', {

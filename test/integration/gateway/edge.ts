@@ -56,7 +56,7 @@ export async function startFakeBroker(
   count = 1,
   pki?: TestPki,
   pages: Pick<GatewayEvents, 'onPage' | 'onPagesGone'> = {},
-  start: Pick<GatewayOptions, 'ready' | 'socket' | 'isOutside'> = {},
+  start: Pick<GatewayOptions, 'ready' | 'socket' | 'placeOf'> = {},
 ): Promise<FakeBroker> {
   const authority = pki ?? (await createTestPki({ trustDomain: 'example.org' }));
   const server = await brokerSvid(authority);

@@ -32,7 +32,13 @@ let svid: IssuedSvid;
 let selfSigned: IssuedSvid;
 
 beforeAll(async () => {
-  broker = await startFakeBroker(LIMITS, 1, undefined, {}, { isOutside: (_connection, id) => id === COPIED });
+  broker = await startFakeBroker(
+    LIMITS,
+    1,
+    undefined,
+    {},
+    { placeOf: (_connection, id) => (id === COPIED ? 'outside' : 'inside') },
+  );
   svid = await workloadSvid(broker.pki);
   // The self-asserted SPIFFE ID must be ignored.
   selfSigned = await broker.pki.issue({ spiffeId: WORKLOAD, subject: 'CN=job', selfSigned: true });

@@ -25,10 +25,11 @@ let instance: RunningInstance;
 const type = (line: string) =>
   typeIn(instance.directory, [...line.split(' '), '--instance', instance.directory]);
 
-async function tieTo(...addresses: string[]): Promise<void> {
+/** Ties the rules that `isTied` selects, and frees the others. */
+async function tieTo(address: string, isTied = (_id: string) => true): Promise<void> {
   const file = join(instance.directory, 'policy.yaml');
   const policy = parse(await readFile(file, 'utf8'));
-  for (const rule of policy.rules) rule.networks = addresses.map((address) => `${address}/32`);
+  for (const rule of policy.rules) rule.networks = isTied(rule.id) ? [`${address}/32`] : undefined;
   await writeFile(file, stringify(policy));
   expect(await type('policy reload')).toMatchObject({ code: 0 });
 }
@@ -124,6 +125,12 @@ it.each([false, true])('leaves the original all of its requests (balanced: %s)',
   const original = await dial(HOME, isBalanced);
   expect(await sign(original, 1 << 20)).toBe(status.OK);
   expect(await hold(original, 40)).toBe(32);
+});
+
+it('gives callers that only untied rules serve a whole allowance, apart from the original', async () => {
+  await tieTo(HOME, (id) => id === 'payments-signs');
+  expect(await hold(await dial(ELSEWHERE), 40)).toBe(32);
+  expect(await sign(await dial(HOME))).toBe(status.OK);
 });
 
 it('gives a copy little memory', async () => {

@@ -7,6 +7,7 @@ import {
   dropPrivileges,
   readChildArguments,
 } from '../../../../hsm-adapters/processes/child-side.ts';
+import { PLACES } from '../../../../policy/names/share.ts';
 import { methodsOf } from '../../../proto/methods.ts';
 import {
   type GatewayConfiguration,
@@ -74,7 +75,7 @@ const channel = connectToParent({
         running?.listener.close(id);
         return;
       case GatewayFrame.Place:
-        running?.listener.place(id, payload.readUInt8(0) === 1);
+        running?.listener.place(id, PLACES[payload.readUInt8(0)] ?? 'outside');
         return;
       case GatewayFrame.Attested:
         attested(id, payload.toString('latin1'));

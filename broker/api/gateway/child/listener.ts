@@ -5,7 +5,7 @@ import { once } from 'node:events';
 import { type BoundSocket, createServer, type Socket, type Server as TcpServer } from 'node:net';
 import { createServer as createTlsServer, TLSSocket, type Server as TlsServer } from 'node:tls';
 import { joinHostPort } from '../../../../policy/names/peer-address.ts';
-import { shareLimit, shareName } from '../../../../policy/names/share.ts';
+import { type Place, shareLimit } from '../../../../policy/names/share.ts';
 import { IdentityError, type WorkloadIdentity } from '../../../identity/identity.ts';
 import { ClientTrust } from '../../../identity/x509/client-trust.ts';
 import { chainOf } from '../../../identity/x509/peer-chain.ts';
@@ -34,7 +34,7 @@ import { balancerMatcher, type Peer, readProxyHeader } from './opening/proxy-pro
 import { RefusedClients } from './refused-clients.ts';
 import { RefusedConnections } from './refused-connections.ts';
 import { keyOf, type SocketAddresses, UNKNOWN, UnauthenticatedPool } from './unauthenticated-pool.ts';
-import { type CallCounts, MemoryQuota, Workload } from './workload.ts';
+import { type CallCounts, MemoryQuota, shareAt, Workload } from './workload.ts';
 
 /** A client has this long to start its handshake, and as long again to finish it once it has its turn. */
 const HANDSHAKE_TIMEOUT_MS = 5_000;
@@ -71,10 +71,10 @@ export interface Connection extends CallCounts {
   readonly validity: Validity | undefined;
   /** Set while its workload renews its own certificate. */
   maxAgeMs?: number | undefined;
-  /** Replaced when a connection with a self-signed certificate attests, and when `isOutside` changes. */
+  /** Replaced when a connection with a self-signed certificate attests, and when `place` changes. */
   workload: Workload;
-  /** True if the broker finds the peer outside its workload's networks. Undefined until the broker has answered. */
-  isOutside: boolean | undefined;
+  /** Undefined until the broker has answered the Open frame. */
+  place: Place | undefined;
   readonly held: MemoryQuota;
   hasSentRequest: boolean;
   /** True once the broker has answered a call with an error that only another certificate can cure. */
@@ -263,18 +263,18 @@ export class Listener {
   }
 
   /** Applies a Place frame. */
-  place(number: number, isOutside: boolean): void {
+  place(number: number, place: Place): void {
     const connection = this.#byNumber.get(number);
     if (connection === undefined || connection.socket.destroyed) return;
-    const isFirst = connection.isOutside === undefined;
-    connection.isOutside = isOutside;
+    const isFirst = connection.place === undefined;
+    connection.place = place;
     if (!this.#unattested.has(connection)) this.#move(connection, connection.workload.spiffeId);
     if (isFirst && !connection.socket.destroyed) this.#handlers.placed(connection);
   }
 
   #move(connection: Connection, spiffeId: string): void {
     const previous = connection.workload;
-    const workload = this.#workloadOf(spiffeId, connection.isOutside === true);
+    const workload = this.#workloadOf(spiffeId, connection.place ?? 'inside');
     if (workload === previous) return;
     connection.workload = workload;
     connection.held.moveTo(workload.held);
@@ -293,10 +293,10 @@ export class Listener {
     for (const { socket } of open.toArray().slice(0, -most)) socket.destroy();
   }
 
-  #workloadOf(spiffeId: string, isOutside: boolean): Workload {
+  #workloadOf(spiffeId: string, place: Place): Workload {
     return this.#workloads.getOrInsertComputed(
-      shareName(spiffeId, isOutside),
-      () => new Workload(spiffeId, this.#held.ofWorkload(isOutside), this.#configuration, isOutside),
+      shareAt(spiffeId, place),
+      () => new Workload(spiffeId, this.#held.ofWorkload(place === 'outside'), this.#configuration, place),
     );
   }
 
@@ -399,7 +399,9 @@ export class Listener {
 
   #limitReachedBy(socket: TLSSocket, spiffeId: string): ConnectionLimit | undefined {
     const { address } = this.#peerOf(socket);
-    const limit = this.#limitReached(address, this.#workloads.get(spiffeId)?.connections);
+    const countAt = (place: Place): number => this.#workloads.get(shareAt(spiffeId, place))?.connections ?? 0;
+    // A newcomer's place is not known yet. Without the sum, one ID could take the slots reserved for the others.
+    const limit = this.#limitReached(address, countAt('inside') + countAt('untied'));
     // A workload that has used up only its own share leaves room for the others.
     this.headroom.noteDecision(limit && (() => this.#limitReached(address)));
     return limit;
@@ -461,7 +463,7 @@ export class Listener {
     const isSelfSigned = identity === undefined;
     const workload = isSelfSigned
       ? Workload.forUnattested(this.#heldByUnauthenticated, this.#configuration)
-      : this.#workloadOf(identity.spiffeId.id, false);
+      : this.#workloadOf(identity.spiffeId.id, 'inside');
     workload.connections += 1;
     const connection: Connection = {
       number: ++this.#lastNumber,
@@ -476,7 +478,7 @@ export class Listener {
       socket,
       openedAt: performance.now(),
       workload,
-      isOutside: undefined,
+      place: undefined,
       requests: 0,
       watches: 0,
       held: workload.held.ofConnection(),

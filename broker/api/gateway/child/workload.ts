@@ -1,7 +1,7 @@
 /** Limits a gateway's memory and concurrent requests per connection, per workload and in total. */
 
 import type { Http2Session } from 'node:http2';
-import { shareLimit, shareName } from '../../../../policy/names/share.ts';
+import { type Place, shareLimit } from '../../../../policy/names/share.ts';
 
 const MAX_PER_CONNECTION = 16 << 20;
 /** Covers all connections of one SPIFFE ID, and equals the broker's own limit. */
@@ -110,6 +110,10 @@ interface WorkloadLimits {
   readonly maxStreamsPerConnection: number;
 }
 
+export function shareAt(spiffeId: string, place: Place): string {
+  return `${spiffeId} ${place}`;
+}
+
 /** One connection's part of its workload's counts, which moves with the connection. */
 export interface CallCounts {
   requests: number;
@@ -117,8 +121,8 @@ export interface CallCounts {
 }
 
 /**
- * Limits one SPIFFE ID's concurrent requests across all its connections to this gateway. The connections from outside
- * the ID's networks have a second, smaller instance.
+ * Limits one SPIFFE ID's concurrent requests across all its connections to this gateway. Each `Place` of the ID
+ * has its own instance.
  *
  * A rejected client retries immediately, so rejection alone saves no work. A workload over its limit therefore also
  * gets a lower SETTINGS_MAX_CONCURRENT_STREAMS on each connection. Standard clients then queue calls themselves, and
@@ -138,10 +142,10 @@ export class Workload {
   #streams: number;
   #lastExcess = Number.NEGATIVE_INFINITY;
 
-  constructor(spiffeId: string, held: MemoryQuota, limits: WorkloadLimits, isOutside = false) {
+  constructor(spiffeId: string, held: MemoryQuota, limits: WorkloadLimits, place: Place = 'inside') {
     this.spiffeId = spiffeId;
-    this.isOutside = isOutside;
-    this.share = shareName(spiffeId, isOutside);
+    this.isOutside = place === 'outside';
+    this.share = shareAt(spiffeId, place);
     this.held = held;
     this.#limits = limits;
     this.#streams = limits.maxStreamsPerConnection;

@@ -3,6 +3,7 @@
 import { TIMED } from '../../../../hsm-adapters/processes/frame-channel.ts';
 import { gatewayFlags } from '../../../../hsm-adapters/processes/isolation.ts';
 import { TransientMap } from '../../../../hsm-adapters/processes/transient-map.ts';
+import { PLACES, type Place } from '../../../../policy/names/share.ts';
 import type { RequestTrace } from '../../../common/telemetry/traces/request-trace.ts';
 import { type Method, maxDeadlineOf, methodByNumber, methodsOf } from '../../../proto/methods.ts';
 import {
@@ -52,7 +53,7 @@ export class GatewayProcess {
   readonly #options: GatewayOptions;
   readonly #process: ListenerProcess;
   /** The open connections, each with the content of its latest Place frame. */
-  readonly #open = new Map<number, boolean | undefined>();
+  readonly #open = new Map<number, Place | undefined>();
   /** The SPIFFE ID of each open connection for which an Attested frame was sent. */
   readonly #attested = new Map<number, string>();
   readonly #waiting = new TransientMap<number, Reply>();
@@ -130,10 +131,10 @@ export class GatewayProcess {
   }
 
   #place(local: number): void {
-    const isOutside = this.#options.isOutside?.(this.#global(local), this.#attested.get(local)) === true;
-    if (this.#open.get(local) === isOutside) return;
-    this.#open.set(local, isOutside);
-    this.#process.send(GatewayFrame.Place, local, Buffer.of(Number(isOutside)));
+    const place = this.#options.placeOf?.(this.#global(local), this.#attested.get(local)) ?? 'inside';
+    if (this.#open.get(local) === place) return;
+    this.#open.set(local, place);
+    this.#process.send(GatewayFrame.Place, local, Buffer.of(PLACES.indexOf(place)));
   }
 
   renewCertificates(tls: TlsMaterial): Promise<void> {

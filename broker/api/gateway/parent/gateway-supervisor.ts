@@ -1,6 +1,7 @@
 /** Starts the gateway processes of one listener and manages them as a group. */
 
 import type { ChildUser, RestartPolicy } from '../../../../hsm-adapters/processes/child-process.ts';
+import type { Place } from '../../../../policy/names/share.ts';
 import type { ListenAddress } from '../../../common/config/values.ts';
 import type { Log } from '../../../common/telemetry/log.ts';
 import type { RequestTrace } from '../../../common/telemetry/traces/request-trace.ts';
@@ -62,8 +63,8 @@ export interface GatewayEvents {
 
 export interface GatewayOptions extends GatewayEvents {
   readonly configuration: GatewayConfiguration;
-  /** True if the peer is outside its workload's networks. `attested` is the ID of a self-signed connection. */
-  readonly isOutside?: ((connection: number, attested: string | undefined) => boolean) | undefined;
+  /** Selects a connection's allowance. `attested` is the ID of a self-signed connection. */
+  readonly placeOf?: ((connection: number, attested: string | undefined) => Place) | undefined;
   /** Owned by the caller. If omitted, `startGateway` binds its own sockets and closes them on stop. */
   readonly socket?: ListeningSocket | undefined;
   readonly pagesSocket?: ListeningSocket | undefined;
@@ -92,7 +93,7 @@ export interface Gateway {
    * repeats are cheap.
    */
   attested(connection: number, spiffeId: string): void;
-  /** Asks `isOutside` again for every open connection, and moves those whose answer has changed. */
+  /** Asks `placeOf` again for every open connection, and moves those whose answer has changed. */
   placeAll(): void;
   /** Closes connections that the new trust bundle rejects. Resolves when no process presents the old certificates. */
   renewCertificates(tls: TlsMaterial): Promise<void>;
