@@ -26,7 +26,7 @@ export const nethsm: Profile = {
   login: {
     pin: 'the passphrase of the Operator',
     lockout: 'none: a failed login bars that user at that address for a second',
-    neverLocks: true,
+    modelWithoutLockout: 'NetHSM',
   },
   keyWrap: { ...generic.keyWrap, aesKwp: undefined, aesKw: undefined, wraps: [], unwraps: [] },
   // CKA_LOCAL is false even for generated keys.

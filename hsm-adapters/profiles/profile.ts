@@ -237,10 +237,10 @@ export interface Login {
   /** True if the module accepts any PIN. Such a PIN protects nothing, and so has no age. */
   readonly isIgnored?: true;
   /**
-   * True if the device refuses a right PIN during some outages, and never locks a user out. A refused login is then
-   * repeated after a pause, instead of blocking the token.
+   * The token model that refuses a right PIN during some outages, and never locks a user out. Its refused logins are
+   * repeated after a pause. Any other model is blocked, because a mistaken `profile` must not lock a device.
    */
-  readonly neverLocks?: true;
+  readonly modelWithoutLockout?: string;
 }
 
 interface Sessions {

@@ -40,7 +40,7 @@ export class PinRetryGate {
   readonly #ledger: LoginLedger;
   readonly #pin: PinSource;
   readonly #arePinFlagsReliable: boolean;
-  readonly #neverLocks: boolean;
+  readonly #modelWithoutLockout: string | undefined;
   readonly #log: (line: string) => void;
   /** The pinned serial. Caching it is safe because only this class writes it to the ledger. */
   #knownSerial: string | undefined;
@@ -62,7 +62,7 @@ export class PinRetryGate {
     this.#ledger = ledger;
     this.#pin = pin;
     this.#arePinFlagsReliable = profile.pinFlagsReliable || pin.start === 'none';
-    this.#neverLocks = profile.login.neverLocks === true;
+    this.#modelWithoutLockout = profile.login.modelWithoutLockout;
     this.#log = log;
     const { name, serial, label } = config;
     this.#knownSerial = label === undefined ? serial : ledger.knownSerial(name, label);
@@ -96,14 +96,18 @@ export class PinRetryGate {
     this.#isJustAccepted = true;
   }
 
+  neverLocks({ model }: TokenInfo): boolean {
+    return model === this.#modelWithoutLockout;
+  }
+
   /** Call after an accepted login, which shows that no outage hid a real serial. If it throws, the caller must not serve. */
-  pinPlaceholder(device: Device): void {
+  pinPlaceholder(device: TokenInfo): void {
     if (this.#mayHideSerial(device)) this.#remember(device);
   }
 
   /** A NetHSM that refuses every login also reports a placeholder. Pinning that would make its real serial a stranger. */
-  #mayHideSerial({ serial }: Device): boolean {
-    return this.#neverLocks && isPlaceholderSerial(serial);
+  #mayHideSerial(device: TokenInfo): boolean {
+    return this.neverLocks(device) && isPlaceholderSerial(device.serial);
   }
 
   #remember(device: Device): void {
@@ -184,7 +188,7 @@ export class PinRetryGate {
         ),
       };
     }
-    const isUncounted = this.#neverLocks || (this.#arePinFlagsReliable && !isCounted);
+    const isUncounted = this.neverLocks(info) || (this.#arePinFlagsReliable && !isCounted);
     const last = await this.#ledger.lookup(info.serial, this.#pin.reference);
     if (last === 'rejected' || (last === 'unfinished' && !isUncounted)) return this.#refusalAfter(last);
     if (!this.#mayHideSerial(info)) this.#remember(info);

@@ -39,7 +39,7 @@ describe('a device that never locks a user out', () => {
     worker.exit();
     worker.respawn();
     const before = worker.received(WorkerFrame.Login).length;
-    await find(supervised, info);
+    await find(supervised, { model: 'NetHSM', ...info });
     if (worker.received(WorkerFrame.Login).length === before) return false;
     worker.say(WorkerFrame.LoggedIn, 0, { outcome });
     return true;
@@ -66,8 +66,20 @@ describe('a device that never locks a user out', () => {
 
   test('is not blocked by a login without an outcome', async () => {
     const supervised = openToken({ config });
-    await find(supervised);
+    await find(supervised, { model: 'NetHSM' });
     expect(await logsIn(supervised, 'accepted')).toBe(true);
+  });
+
+  test('another model under its profile is blocked by a refused PIN', async () => {
+    const supervised = openToken({ config });
+    expect(await logsIn(supervised, 'rejected', { model: 'Luna' })).toBe(true);
+    expect(supervised.token.state).toBe('blocked');
+  });
+
+  test('another model under its profile gets no PIN after a login without an outcome', async () => {
+    const supervised = openToken({ config });
+    await find(supervised, { model: 'Luna' });
+    expect(await logsIn(supervised, 'accepted', { model: 'Luna' })).toBe(false);
   });
 
   test.each([

@@ -115,8 +115,8 @@ class TokenSupervisor implements PinChanger {
   readonly #pin: PinSource;
   readonly #pinOrder: PinChangeOptions | undefined;
   readonly #gate: PinRetryGate;
-  /** Set if a rejected PIN is sent again, instead of blocking the token. */
-  readonly #backoff: LoginBackoff | undefined;
+  /** Used only for a device that never locks. */
+  readonly #backoff = new LoginBackoff();
   readonly #rsaGeneration: RsaGenerationTracker;
   readonly #loginBlocker: TokenAdapterOptions['loginCheck'];
   readonly #isPinBeingReplaced: TokenAdapterOptions['isPinBeingReplaced'];
@@ -166,7 +166,6 @@ class TokenSupervisor implements PinChanger {
     if (options.pinReceipt !== undefined && config.nextPin !== undefined)
       this.#pinOrder = { next: pinSource(config.nextPin, this.#log), receipt: options.pinReceipt };
     this.#gate = new PinRetryGate(config, ledger, this.#pin, profile, this.#log);
-    this.#backoff = profile.login.neverLocks && new LoginBackoff();
     this.#status = new TokenStatus(config.name, this.#log);
     this.#requests = new RequestTable(this.#timers, {
       cancel: (id) => this.#channel?.send(WorkerFrame.Cancel, id),
@@ -598,7 +597,7 @@ class TokenSupervisor implements PinChanger {
       this.#block('requirement', this.#gate.withheldProblem(rejectionReason));
       return;
     }
-    const pauseCause = this.#backoff?.pauseCause(this.#timers.now());
+    const pauseCause = this.#backoff.pauseCause(this.#timers.now());
     if (pauseCause !== undefined) {
       this.#replaceWorker(pauseCause);
       return;
@@ -670,7 +669,7 @@ class TokenSupervisor implements PinChanger {
   #readLogin(payload: Buffer): { readonly outcome: LoginOutcome | 'error'; readonly code: string } {
     const { outcome, ckr, why } = readLoginOutcome(payload);
     const code = [ckr, why].filter((part) => part !== undefined).join(', ') || 'no code';
-    if (this.#backoff === undefined) return { outcome, code };
+    if (this.#info === undefined || !this.#gate.neverLocks(this.#info)) return { outcome, code };
     if (outcome === 'rejected') {
       this.#backoff.refused(`login failed (${code})`, this.#timers.now());
       return { outcome: 'deferred', code };

@@ -86,7 +86,7 @@ export function logInToToken(
   if (meaning === 'TOKEN_UNREACHABLE' || !isPresent(cryptoki, slot))
     return { ...result, outcome: 'deferred' };
   if (meaning !== 'TOKEN_LOGIN_BLOCKED') return result;
-  const otherwise = profile.login.neverLocks ? ', or the device cannot check it now' : '';
+  const otherwise = profile.login.modelWithoutLockout ? ', or the device cannot check it now' : '';
   return { ...result, outcome: 'rejected', why: `the PIN is wrong${otherwise}` };
 }
 

@@ -102,7 +102,7 @@ async function hasOldPin(
 ): Promise<boolean> {
   if ((await tools.ledger(token.name).lookup(serial, next)) === 'rejected') return true;
   // On a device that never locks, a refused login proves nothing, and a second guess costs nothing.
-  if (profileOf(token)?.login.neverLocks !== true) return false;
+  if (profileOf(token)?.login.modelWithoutLockout === undefined) return false;
   await sleep(FIRST_LOGIN_PAUSE_MS);
   return (await tryLogin(tools.start(token.current.config, sameDevice))).isAccepted;
 }
