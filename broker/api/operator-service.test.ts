@@ -68,11 +68,21 @@ function fillAfter(entries: number): void {
 }
 
 describe('Freeze and Unfreeze', () => {
-  it('rejects a reason of more than 256 bytes, and freezes nothing', async () => {
+  it.each([
+    ['x'.repeat(256), 'x'.repeat(256)],
+    ['x'.repeat(1 << 17), `${'x'.repeat(200)}…`],
+    [`x${'🔑'.repeat(100)}`, `x${'🔑'.repeat(99)}…`],
+  ])('freezes despite a long reason, and keeps its start (%#)', async (reason, kept) => {
+    await admin('Freeze', { kind: 'workload', subject: API, reason });
+    expect(fixture.freezes.list()).toMatchObject([{ reason: kept }]);
+    expect(fixture.log.of('freeze').at(-1)).toMatchObject({ detail: { why: kept } });
+  });
+
+  it('rejects a reason of more than 128 KiB, and freezes nothing', async () => {
     const request = { kind: 'workload', subject: API, reason: 'x'.repeat(1 << 20) };
     expect(await failureOf(admin('Freeze', request))).toMatchObject({
       reason: 'REQUEST_INVALID',
-      message: expect.stringContaining('the reason is 1048576 bytes long in UTF-8, and the limit is 256'),
+      message: expect.stringContaining('the reason is 1048576 bytes long in UTF-8, and the limit is 131072'),
     });
     expect(fixture.freezes.list()).toEqual([]);
   });

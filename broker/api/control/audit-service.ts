@@ -19,7 +19,8 @@ import type { KeyCatalog } from '../../keys/key-catalog.ts';
 import { withCallSignal } from '../wire/call-signal.ts';
 import { normalizeTimestamp } from './filter-values.ts';
 import { formerMembersOf, type OtherMemberServices } from './final-log-service.ts';
-import { type OperatorMethods, truncateForAudit } from './operator-methods.ts';
+import { truncateForAudit } from './free-text.ts';
+import type { OperatorMethods } from './operator-methods.ts';
 
 interface PublishedLog extends Pick<LogReader, 'history'> {
   readonly size: number;

@@ -20,12 +20,8 @@ import type {
 } from '../../state/tables/certificate-rows.ts';
 import { loadCertificateCode } from '../wire/certificate-code.ts';
 import { normalizeTimestamp, requireExactNames } from './filter-values.ts';
-import {
-  type OperatorMethods,
-  type OperatorMethodsServices,
-  requireReason,
-  truncateForAudit,
-} from './operator-methods.ts';
+import { truncateForAudit } from './free-text.ts';
+import { type OperatorMethods, type OperatorMethodsServices, requireReason } from './operator-methods.ts';
 
 /** The size limit of an entry's `detail`, minus space for the operator's reason. */
 const MAX_REVOCATION_BYTES = BOUNDS.detail - 2048;

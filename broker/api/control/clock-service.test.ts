@@ -57,7 +57,7 @@ describe('clock uncertainty', () => {
   });
 
   it('AcceptClock rejects a blank or overlong reason', async () => {
-    for (const reason of ['', '  ', 'x'.repeat(257)])
+    for (const reason of ['', '  ', 'x'.repeat(1 << 20)])
       expect(await failureOf(admin('AcceptClock', { reason }))).toMatchObject({ reason: 'REQUEST_INVALID' });
     expect(clock.uncertaintyMs()).toBe(HOUR);
   });

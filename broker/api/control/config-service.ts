@@ -1,7 +1,8 @@
 /** Implements the Admin RPCs that diff and reload lastmile.yaml. A reload reads only the broker's own file. */
 
 import type { ResponseOf } from '../../proto/message-types.ts';
-import { type OperatorMethods, operatorOf, truncateForAudit } from './operator-methods.ts';
+import { truncateForAudit } from './free-text.ts';
+import { type OperatorMethods, operatorOf } from './operator-methods.ts';
 
 export interface OperatorConfiguration {
   /** Returns a ReloadConfigurationResponse without `log`. @throws Failure CONFLICT if the file is rejected */

@@ -6,7 +6,8 @@ import { parseFinalTotals } from '../../keys/cluster/usage-format.ts';
 import type { MemberAddress__Output } from '../../proto/gen/lastmile/v1/MemberAddress.ts';
 import type { RecordFinalLogRequest__Output } from '../../proto/gen/lastmile/v1/RecordFinalLogRequest.ts';
 import type { FinalLog, VersionTotals } from '../../state/tables/final-log-rows.ts';
-import { type OperatorMethods, requireReason, truncateForAudit } from './operator-methods.ts';
+import { truncateForAudit } from './free-text.ts';
+import { type OperatorMethods, requireReason } from './operator-methods.ts';
 
 export interface FormerMemberServices {
   /** Undefined on a standalone broker that has neither left a cluster nor been restored. */

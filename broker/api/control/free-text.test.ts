@@ -1,7 +1,7 @@
 import protobuf from 'protobufjs';
 import { expect, it } from 'vitest';
 import { declaredMethods, messageType } from '../../proto/codec.ts';
-import { requireShortText } from './free-text.ts';
+import { limitFreeText } from './free-text.ts';
 
 /** Names, times, codes and documents. Their handlers parse them or look them up, so they are not free text. */
 const PARSED = new Set(
@@ -25,16 +25,13 @@ function stringPaths(type: protobuf.Type, outer: protobuf.Type[] = []): string[]
   });
 }
 
-function isRefused(path: string[], text: string): boolean {
-  try {
-    requireShortText(path.reduceRight<object | string>((value, name) => ({ [name]: value }), text) as object);
-    return false;
-  } catch {
-    return true;
-  }
+function isShortened(path: string[], text: string): boolean {
+  const request = path.reduceRight<object | string>((value, name) => ({ [name]: value }), text) as object;
+  limitFreeText(request);
+  return JSON.stringify(request).includes('…');
 }
 
-it('limits every string field of a control request that no handler parses to 256 bytes', () => {
+it('shortens every string field of a control request that no handler parses, if it exceeds 256 bytes', () => {
   const fields = (['Admin', 'Audit', 'Approvals'] as const)
     .flatMap((service) =>
       declaredMethods([service]).flatMap(({ name, requestType }) =>
@@ -50,7 +47,7 @@ it('limits every string field of a control request that no handler parses to 256
   const longest = 'é'.repeat(128);
   const unlimited = fields.filter(
     ({ service, path }) =>
-      service === 'Approvals' || isRefused(path, longest) || !isRefused(path, `${longest}x`),
+      service === 'Approvals' || isShortened(path, longest) || !isShortened(path, `${longest}x`),
   );
   expect(unlimited.map(({ name }) => name)).toEqual([]);
 });

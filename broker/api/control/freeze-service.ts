@@ -18,13 +18,9 @@ import { isHardware } from '../../proto/hardware-kinds.ts';
 import { CUT_OFF, cutOffSubject, MAX_ADMITTED_KEYS, parseCutOff } from '../../state/cut-offs.ts';
 import { FREEZE_KINDS, type FreezeKind, type Freezes, keySubject } from '../../state/freezes.ts';
 import type { FreezeRow } from '../../state/tables/freeze-rows.ts';
+import { truncateForAudit } from './free-text.ts';
 import { administratorWarning, digestsOfIdentity, type SearchLog } from './freeze-lockout.ts';
-import {
-  type OperatorMethods,
-  type Permission,
-  requireReason,
-  truncateForAudit,
-} from './operator-methods.ts';
+import { type OperatorMethods, type Permission, requireReason } from './operator-methods.ts';
 
 export interface FreezeServices {
   readonly policy: () => PolicySet;

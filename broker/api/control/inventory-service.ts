@@ -8,7 +8,8 @@ import { Failure } from '../../common/errors/failure.ts';
 import { kindOf } from '../../keys/expected-attributes.ts';
 import { everyObject, type KeyCatalog, type KeyVersion } from '../../keys/key-catalog.ts';
 import type { TokenKeys } from '../../keys/token-keys.ts';
-import { type OperatorMethods, truncateForAudit } from './operator-methods.ts';
+import { truncateForAudit } from './free-text.ts';
+import type { OperatorMethods } from './operator-methods.ts';
 
 /** Keeps a response within one frame, even if every text has its maximum length. */
 const PAGE_OBJECTS = 256;

@@ -15,7 +15,7 @@ import type { RestrictionWrites } from '../../state/restriction-writes.ts';
 import type { Handler } from '../wire/handler.ts';
 import { methodCodec } from '../wire/messages.ts';
 import type { KeyUse } from '../workload/key-use.ts';
-import { MAX_TEXT_BYTES, requireShortText } from './free-text.ts';
+import { limitFreeText } from './free-text.ts';
 import { roleAdditions } from './role-additions.ts';
 import { Confinement, type ConfinementServices } from './tenants/confinement.ts';
 
@@ -200,7 +200,7 @@ export function operatorMethods(
     handlers.set(`/lastmile.v1.${service}/${name}`, async (caller, call, payload) => {
       const permission = await permit(caller, call, `${service}.${name}`);
       const asked = decode(payload);
-      requireShortText(asked as object);
+      limitFreeText(asked as object);
       const { tenant } = permission.decision;
       if (tenant === undefined) return encodeUnchecked(await run(asked, permission, call));
       return encodeUnchecked(
@@ -231,10 +231,6 @@ function denialReason({ decision, caller, method }: Permission): string {
   return decision.isMember === true
     ? `no role of ${who} allows ${method}`
     : `${method} is for operators and auditors, and ${who} has no role in the policy`;
-}
-
-export function truncateForAudit(text: string): string {
-  return Buffer.byteLength(text) <= MAX_TEXT_BYTES ? text : `${text.slice(0, 200)}…`;
 }
 
 export function requireReason(reason: string): void {

@@ -6,7 +6,8 @@ import type { LineMonitor } from '../../keyuse/renewal/line-monitor.ts';
 import type { RenewalLines__Output } from '../../proto/gen/lastmile/v1/RenewalLines.ts';
 import type { RequestOf } from '../../proto/message-types.ts';
 import type { RenewalDismissal } from '../../state/tables/renewal-dismissal-rows.ts';
-import { type OperatorMethods, requireReason, truncateForAudit } from './operator-methods.ts';
+import { truncateForAudit } from './free-text.ts';
+import { type OperatorMethods, requireReason } from './operator-methods.ts';
 
 export interface RenewalServices {
   readonly monitor: Pick<LineMonitor, 'all' | 'dismissals' | 'dismiss' | 'undoDismissals'>;

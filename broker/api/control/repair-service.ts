@@ -2,7 +2,8 @@
 
 import type { Alarm } from '../../common/alarms/alarm.ts';
 import { Failure } from '../../common/errors/failure.ts';
-import { type OperatorMethods, requireReason, truncateForAudit } from './operator-methods.ts';
+import { truncateForAudit } from './free-text.ts';
+import { type OperatorMethods, requireReason } from './operator-methods.ts';
 
 export interface Repairs {
   /** Returns the approvals and rules that now count as exhausted. @throws Failure CONFLICT, STATE_UNAVAILABLE */

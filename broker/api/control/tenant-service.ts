@@ -10,13 +10,8 @@ import { joinPolicy, splitPolicy, type TenantFile, withTenantFile } from '../../
 import { commandName } from '../../common/command-hint.ts';
 import { Failure } from '../../common/errors/failure.ts';
 import type { KeyCatalog } from '../../keys/key-catalog.ts';
-import {
-  type OperatorMethods,
-  operatorOf,
-  type Permission,
-  requireReason,
-  truncateForAudit,
-} from './operator-methods.ts';
+import { truncateForAudit } from './free-text.ts';
+import { type OperatorMethods, operatorOf, type Permission, requireReason } from './operator-methods.ts';
 import {
   type ClusterPolicyControl,
   EditConflict,

@@ -12,7 +12,8 @@ import { describeMark, type TokenMarks } from '../../keys/tokens/token-marks.ts'
 import type { TokenLoad } from '../../keys/tokens/token-pool.ts';
 import type { Call } from '../../keyuse/idempotency/call.ts';
 import type { Freezes } from '../../state/freezes.ts';
-import { type OperatorMethods, requireReason, truncateForAudit } from './operator-methods.ts';
+import { truncateForAudit } from './free-text.ts';
+import { type OperatorMethods, requireReason } from './operator-methods.ts';
 import { describePinAge } from './pin-date-service.ts';
 
 const PIN_DATES_WAIT_MS = 2000;

@@ -7,7 +7,8 @@ import { isWithdrawn } from '../../../keys/key-state.ts';
 import type { Certificates } from '../../../keyuse/certificates/certificates.ts';
 import { CUT_OFF } from '../../../state/cut-offs.ts';
 import { FREEZE_KINDS, type Freezes } from '../../../state/freezes.ts';
-import { type Permission, truncateForAudit } from '../operator-methods.ts';
+import { truncateForAudit } from '../free-text.ts';
+import type { Permission } from '../operator-methods.ts';
 
 export interface RestrictionServices {
   readonly freezes: Pick<Freezes, 'isFrozen'>;

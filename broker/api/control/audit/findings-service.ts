@@ -18,12 +18,8 @@ import { type FindingRecord, scopedKeyOf } from '../../../incident/findings/reco
 import type { ExpectFindingsRequest__Output } from '../../../proto/gen/lastmile/v1/ExpectFindingsRequest.ts';
 import type { Freezes } from '../../../state/freezes.ts';
 import { formerMembersOf, type OtherMemberServices } from '../final-log-service.ts';
-import {
-  type OperatorMethods,
-  type Permission,
-  requireReason,
-  truncateForAudit,
-} from '../operator-methods.ts';
+import { truncateForAudit } from '../free-text.ts';
+import { type OperatorMethods, type Permission, requireReason } from '../operator-methods.ts';
 
 interface FindingServices extends OtherMemberServices {
   readonly reader: Pick<LogReader, 'history'>;

@@ -8,7 +8,7 @@ import { checkDimensionValue } from '../../../audit/query/values.ts';
 import { Failure } from '../../../common/errors/failure.ts';
 import type { EntryFilter__Output } from '../../../proto/gen/lastmile/v1/EntryFilter.ts';
 import { normalizeTimestamp } from '../filter-values.ts';
-import { truncateForAudit } from '../operator-methods.ts';
+import { truncateForAudit } from '../free-text.ts';
 
 /** Each filter and condition costs one pass over a block, and all passes block the event loop. */
 const MAX_PARTS = 512;

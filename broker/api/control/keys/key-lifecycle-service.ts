@@ -11,7 +11,8 @@ import {
   type Transition,
 } from '../../../keys/lifecycle/key-lifecycle.ts';
 import { requireAccepted } from '../../../keys/rotation/algorithm-switch.ts';
-import { type OperatorMethods, operatorOf, requireReason, truncateForAudit } from '../operator-methods.ts';
+import { truncateForAudit } from '../free-text.ts';
+import { type OperatorMethods, operatorOf, requireReason } from '../operator-methods.ts';
 import { versionWithKeyApproval } from './key-approval.ts';
 import { describeVersion, type KeyDescriptionServices } from './key-description.ts';
 import type { RotationServices } from './key-rotation-service.ts';

@@ -7,7 +7,8 @@ import type { KeyCatalog } from '../../../keys/key-catalog.ts';
 import type { Rotations } from '../../../keys/rotation/key-rotation.ts';
 import type { Rotation } from '../../../keys/rotation/rotation-state.ts';
 import type { RotateKeyRequest__Output } from '../../../proto/gen/lastmile/v1/RotateKeyRequest.ts';
-import { type OperatorMethods, operatorOf, requireReason, truncateForAudit } from '../operator-methods.ts';
+import { truncateForAudit } from '../free-text.ts';
+import { type OperatorMethods, operatorOf, requireReason } from '../operator-methods.ts';
 import { type KeyApprovalServices, withKeyApproval } from './key-approval.ts';
 import {
   type NextSettingsServices,

@@ -14,12 +14,8 @@ import type { ImportKeyRequest__Output } from '../../../proto/gen/lastmile/v1/Im
 import type { PoolKeyStatus } from '../../../proto/gen/lastmile/v1/PoolKeyStatus.ts';
 import { withCallSignal } from '../../wire/call-signal.ts';
 import type { AuditServices } from '../audit-service.ts';
-import {
-  type OperatorMethods,
-  type OperatorMethodsServices,
-  requireReason,
-  truncateForAudit,
-} from '../operator-methods.ts';
+import { truncateForAudit } from '../free-text.ts';
+import { type OperatorMethods, type OperatorMethodsServices, requireReason } from '../operator-methods.ts';
 import { createKeyParameters, importKeyParameters, versionWithKeyApproval } from './key-approval.ts';
 import { describeVersion, destructionTimes } from './key-description.ts';
 import type { LifecycleServices } from './key-lifecycle-service.ts';

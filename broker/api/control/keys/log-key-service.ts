@@ -1,6 +1,7 @@
 /** Implements Admin.RotateLogKey. The general rotation RPCs list, pause and roll back the rotation. */
 
-import { type OperatorMethods, operatorOf, requireReason, truncateForAudit } from '../operator-methods.ts';
+import { truncateForAudit } from '../free-text.ts';
+import { type OperatorMethods, operatorOf, requireReason } from '../operator-methods.ts';
 import { withKeyApproval } from './key-approval.ts';
 import { describeRotation, type RotationServices, rotationDurations } from './key-rotation-service.ts';
 

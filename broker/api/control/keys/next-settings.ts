@@ -21,7 +21,8 @@ import type { TypedKeys } from '../../../keys/typed-keys.ts';
 import type { RotateKeyRequest__Output } from '../../../proto/gen/lastmile/v1/RotateKeyRequest.ts';
 import { WITH_KEY_CHANGES } from '../../../proto/methods.ts';
 import type { KeyChanges } from '../../../state/tables/rotation-rows.ts';
-import { operatorOf, type Permission, truncateForAudit } from '../operator-methods.ts';
+import { truncateForAudit } from '../free-text.ts';
+import { operatorOf, type Permission } from '../operator-methods.ts';
 
 interface Vouching {
   /** The operator's account of how they confirmed that verifiers accept the algorithm. */

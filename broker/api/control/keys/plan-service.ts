@@ -14,7 +14,8 @@ import type { RotationPlanSettings__Output } from '../../../proto/gen/lastmile/v
 import { type KeyChanges, plannedChanges } from '../../../state/tables/rotation-rows.ts';
 import { withCallSignal } from '../../wire/call-signal.ts';
 import type { OperatorClock } from '../clock-service.ts';
-import { type OperatorMethods, operatorOf, requireReason, truncateForAudit } from '../operator-methods.ts';
+import { truncateForAudit } from '../free-text.ts';
+import { type OperatorMethods, operatorOf, requireReason } from '../operator-methods.ts';
 import type { TokenServices } from '../token-service.ts';
 import { withKeyApproval } from './key-approval.ts';
 import { type RotationServices, rotationDurations } from './key-rotation-service.ts';

@@ -16,13 +16,8 @@ import {
 } from '../../../keys/tokens/readmission.ts';
 import { bindCopy, findCopy } from '../../../keys/tokens/restored-replica.ts';
 import type { ReplenishKeyRequest__Output } from '../../../proto/gen/lastmile/v1/ReplenishKeyRequest.ts';
-import {
-  type OperatorMethods,
-  operatorOf,
-  type Permission,
-  requireReason,
-  truncateForAudit,
-} from '../operator-methods.ts';
+import { truncateForAudit } from '../free-text.ts';
+import { type OperatorMethods, operatorOf, type Permission, requireReason } from '../operator-methods.ts';
 import type { TokenServices } from '../token-service.ts';
 import { withKeyApproval } from './key-approval.ts';
 import { describeVersion } from './key-description.ts';

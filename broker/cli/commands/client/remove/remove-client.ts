@@ -70,8 +70,11 @@ function recordOf(
   return freezes.find(({ kind, subject }) => kind === target.kind && subject === target.subject);
 }
 
+/** The broker shortens a long reason. */
 function isFrozenFor(freezes: readonly FreezeRecord__Output[], target: Freeze, reason: string): boolean {
-  return recordOf(freezes, target)?.reason === reason;
+  const recorded = recordOf(freezes, target)?.reason;
+  if (recorded?.endsWith('…')) return reason.startsWith(recorded.slice(0, -1));
+  return recorded === reason;
 }
 
 /**
