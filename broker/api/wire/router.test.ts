@@ -2,6 +2,7 @@
 
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import { beforeEach, describe, expect, it, onTestFinished, vi } from 'vitest';
+import type { Place } from '../../../policy/names/share.ts';
 import { FakeLog } from '../../../test/fakes/audit/fake-log.ts';
 import { API, callerOf, isSettled } from '../../../test/fakes/key-use/key-use-fixture.ts';
 import { createTestPki } from '../../../test/fakes/pki.ts';
@@ -18,6 +19,8 @@ import { Router } from './router.ts';
 const CONNECTION = 7;
 /** The peer of a copy that is outside its workload's networks. */
 const ELSEWHERE = '198.51.100.9:1';
+const UNTIED = '198.51.100.7:1';
+const PLACE_OF: Record<string, Place> = { [ELSEWHERE]: 'outside', [UNTIED]: 'untied' };
 const numberOf = (name: string): number =>
   [...methodsOf('workload'), ...methodsOf('control')].find((method) => method.name === name)!.number;
 
@@ -75,7 +78,7 @@ beforeEach(() => {
     }),
     operators: new Map([['/lastmile.v1.Admin/GetStatus', unary]]),
     audit: log,
-    isOutsideNetworks: (_workload, peer) => peer === ELSEWHERE,
+    placeOf: (_workload, peer) => PLACE_OF[peer] ?? 'inside',
     onOverQuota: (connection) => closed.push(connection),
     onInternalError: (method, error) => internal.push([method, error]),
     notServing: () =>
@@ -353,16 +356,20 @@ describe('the limit on payload bytes of pending requests', () => {
 describe("a copy outside its workload's networks", () => {
   beforeEach(() => router.opened(8, { ...callerOf(), peer: ELSEWHERE }));
 
-  it("has its own limit on pending bytes, apart from the original's and a role's", async () => {
-    const { promise, resolve } = Promise.withResolvers<Buffer>();
-    handler = () => promise;
-    const copy = [32 << 20, 1].map((bytes) => ask('Sign', new Uint8Array(bytes), 8));
-    const others = [ask('Sign'), ask('GetStatus', new Uint8Array(1), 8)];
-    resolve(Buffer.from('done'));
-    await Promise.all([...copy, ...others].map(({ arrived }) => arrived));
-    expect(copy.flatMap(({ sent }) => sent)).toMatchObject([{ ok: 'done' }, { reason: 'BUSY' }]);
-    expect(others.flatMap(({ sent }) => sent)).toEqual([{ ok: 'done' }, { ok: 'done' }]);
-  });
+  it.each([ELSEWHERE, UNTIED])(
+    "has its own limit on pending bytes at %s, apart from the original's and a role's",
+    async (peer) => {
+      router.opened(8, { ...callerOf(), peer });
+      const { promise, resolve } = Promise.withResolvers<Buffer>();
+      handler = () => promise;
+      const copy = [32 << 20, 1].map((bytes) => ask('Sign', new Uint8Array(bytes), 8));
+      const others = [ask('Sign'), ask('GetStatus', new Uint8Array(1), 8)];
+      resolve(Buffer.from('done'));
+      await Promise.all([...copy, ...others].map(({ arrived }) => arrived));
+      expect(copy.flatMap(({ sent }) => sent)).toMatchObject([{ ok: 'done' }, { reason: 'BUSY' }]);
+      expect(others.flatMap(({ sent }) => sent)).toEqual([{ ok: 'done' }, { ok: 'done' }]);
+    },
+  );
 
   it('is reported to handlers and to the gateway', async () => {
     handler = async (_caller, call) => Buffer.from(String(call.isOutside));

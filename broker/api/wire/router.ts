@@ -57,10 +57,7 @@ interface RouterOptions extends AuthenticationServices {
   readonly approvalLink?: (id: string) => string | undefined;
   /** Must close the connection, which floods the audit log with denials or keeps calling with an expired credential. */
   readonly onOverQuota: (connection: number) => void;
-  /** True if the workload's rules allow nothing from the peer's address. */
-  readonly isOutsideNetworks?: (workload: string, peer: string) => boolean;
-  /** True if some of the workload's rules have networks, and the peer is in none of them. */
-  readonly missesNetworks?: (workload: string, peer: string) => boolean;
+  readonly placeOf?: (workload: string, peer: string) => Place;
   readonly onInternalError: (method: string, error: unknown) => void;
   readonly notServing: () => readonly string[];
   /** Called when a KeyUse request or stream message of an identified caller ends. */
@@ -144,9 +141,7 @@ export class Router {
   placeOf(connection: number, attested: string | undefined): Place {
     const connected = this.#callers.get(connection);
     if (connected === undefined) return 'inside';
-    const id = attested ?? callerName(connected);
-    if (this.#isOutside(id, connected)) return 'outside';
-    return this.#options.missesNetworks?.(id, connected.peer) === true ? 'untied' : 'inside';
+    return this.#placeOf(attested ?? callerName(connected), connected);
   }
 
   noteClient(connection: number, client: string): void {
@@ -238,9 +233,9 @@ export class Router {
       ? callerName(authentication.caller ?? connected)
       : queueNameBeforeProof(this.#options, connected, request);
     // Roles have no networks.
-    const isOutside = FOR_WORKLOADS.has(method.service) && this.#isOutside(id, connected);
-    const share = shareName(id, isOutside);
-    reply.trace?.admit(this.#options.tracer, share, method);
+    const place = FOR_WORKLOADS.has(method.service) ? this.#placeOf(id, connected) : 'inside';
+    const share = shareName(id, place);
+    reply.trace?.admit(this.#options.tracer, id, method);
     const size = bytesOf(request);
     if (!this.#workloads.tryReserve(share, size, method)) {
       refuse(reply, new Failure('BUSY', 'too much request data is pending: slow down and try again'));
@@ -250,7 +245,7 @@ export class Router {
     const own: OpenRequest = {
       id,
       share,
-      isOutside,
+      isOutside: place === 'outside',
       method,
       request,
       reply,
@@ -278,8 +273,8 @@ export class Router {
     });
   }
 
-  #isOutside(id: string, { peer }: ConnectedPeer): boolean {
-    return this.#options.isOutsideNetworks?.(id, peer) === true;
+  #placeOf(id: string, { peer }: ConnectedPeer): Place {
+    return this.#options.placeOf?.(id, peer) ?? 'inside';
   }
 
   #authenticate(connected: ConnectedPeer, request: IncomingRequest, method: Method): Authentication {

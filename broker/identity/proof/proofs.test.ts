@@ -4,6 +4,7 @@ import { generateKeyPairSync, randomUUID } from 'node:crypto';
 import * as fc from 'fast-check';
 import { EmbeddedJWK, jwtVerify, SignJWT } from 'jose';
 import { beforeEach, describe, expect, it, onTestFinished, vi } from 'vitest';
+import { PLACES, type Place } from '../../../policy/names/share.ts';
 import { parseSpiffeId } from '../../../policy/names/spiffe-id.ts';
 import { type ProofContext, streamProof, unaryProof } from '../../client/proof/make-proof.ts';
 import { SealKey } from '../../client/proof/seal-key.ts';
@@ -291,17 +292,17 @@ describe("a response encrypted to the client's ephemeral key", () => {
 });
 
 it("counts the proofs of a copy outside the networks apart from the original's", () => {
-  let isOutside = false;
+  let place: Place = 'inside';
   proofs = new ProofVerifier(
     () => BROKER,
     () => now,
-    () => isOutside,
+    () => place,
   );
   nonce = (send(unaryProof(proving('Sign', { nonce: undefined }), BODY)) as Failure).metadata['nonce'];
   const add = vi.spyOn(ReplayCache.prototype, 'add');
   onTestFinished(() => add.mockRestore());
-  for (isOutside of [false, true]) send(unaryProof(proving(), BODY));
-  expect(new Set(add.mock.calls.map(([share]) => share)).size).toBe(2);
+  for (place of PLACES) send(unaryProof(proving(), BODY));
+  expect(new Set(add.mock.calls.map(([share]) => share)).size).toBe(3);
 });
 
 it("the proof replay cache caps each workload's entries, keeps room for other workloads, and returns BUSY instead of evicting", () => {

@@ -1,7 +1,7 @@
 /** Verifies that a proof of possession is signed by the workload's key, meant for this broker, fresh and unused. */
 
 import { type KeyObject, randomBytes } from 'node:crypto';
-import { shareName } from '../../../policy/names/share.ts';
+import { type Place, shareName } from '../../../policy/names/share.ts';
 import { Failure } from '../../common/errors/failure.ts';
 import type { Method } from '../../proto/methods.ts';
 import { proofDigest, SEALED_PATHS } from '../../proto/proof-format.ts';
@@ -43,19 +43,19 @@ function newReplayState(): {
 export class ProofVerifier {
   readonly #brokerId: () => string;
   readonly #now: () => number;
-  readonly #isOutside: (caller: Caller) => boolean;
+  readonly #placeOf: (caller: Caller) => Place;
   #replayState = newReplayState();
 
   /**
    * @param brokerId returns the broker's SPIFFE ID, which is the prefix of `htu`
-   * @param isOutside true if the caller is outside its workload's networks
+   * @param placeOf selects the caller's share of the replay cache
    */
   constructor(
     brokerId: () => string,
     now: () => number = Date.now,
-    isOutside: (caller: Caller) => boolean = () => false,
+    placeOf: (caller: Caller) => Place = () => 'inside',
   ) {
-    this.#isOutside = isOutside;
+    this.#placeOf = placeOf;
     this.#brokerId = brokerId;
     this.#now = now;
   }
@@ -80,7 +80,7 @@ export class ProofVerifier {
     jtis.forgetExpired(now);
     streams.forgetExpired(now);
     const { spiffeId, credential } = caller.identity;
-    const share = shareName(spiffeId.id, this.#isOutside(caller));
+    const share = shareName(spiffeId.id, this.#placeOf(caller));
     if (!method.streaming) {
       const { seal } = this.#accept(share, key, request, method, now);
       return seal === undefined

@@ -356,7 +356,11 @@ export class ResponseCache {
  * Nor may a copy of its key outside the networks, whose guesses would use up `MAX_MISMATCHES`.
  */
 function slotName(id: string, isSecret: boolean, { identity: { credential } }: Caller, call: Call): string {
-  return isSecret ? shareName(`${id} ${credential.keySha256 ?? credential.sha256}`, call.isOutside) : id;
+  if (!isSecret) return id;
+  return shareName(
+    `${id} ${credential.keySha256 ?? credential.sha256}`,
+    call.isOutside ? 'outside' : 'inside',
+  );
 }
 
 function oldestIdle<Key>(slots: BoundedMap<Key, Slot>): Slot | undefined {

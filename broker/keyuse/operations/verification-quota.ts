@@ -1,6 +1,5 @@
 /** Bounds pending `verify` requests, so that they cannot starve the broker's checks of new signatures. */
 
-import { shareName } from '../../../policy/names/share.ts';
 import { Failure } from '../../common/errors/failure.ts';
 import { Refused, type Use } from '../use.ts';
 
@@ -16,7 +15,7 @@ export class VerificationQuota {
 
   /** Returns the function that frees the slot. @throws Refused if the quota is full (BUSY) or the call has ended */
   admit(use: Use, bytes: number): () => void {
-    const id = shareName(use.caller.identity.spiffeId.id, use.call.isOutside);
+    const { id } = use.caller.identity.spiffeId;
     const mine = this.#byWorkload.get(id) ?? 0;
     if (use.call.aborted) throw new Refused(use, new Failure('CANCELLED', 'the caller went away'));
     if (performance.now() >= use.call.deadline)

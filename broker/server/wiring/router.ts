@@ -1,6 +1,7 @@
 /** Connects each API method to the component that handles it. */
 
 import { hostOfPeer } from '../../../policy/names/peer-address.ts';
+import type { Place } from '../../../policy/names/share.ts';
 import { approvalsHandlers } from '../../api/control/approvals-service.ts';
 import { operatorHandlers } from '../../api/operator-service.ts';
 import type { KeyUseHandlers } from '../../api/wire/handler.ts';
@@ -64,11 +65,15 @@ export function createRouter(
   const { config, log, signedLog, policy, keyUse, approvals, enforcement, tokens, encryptions, pool } = parts;
   const { audit } = signedLog;
   const trails = { exported: () => audit, verifierKeys: () => signedLog.signers.verifierKeys() };
-  const isOutsideNetworks = (id: string, peer: string): boolean => !audit.worksFrom(id, hostOfPeer(peer));
+  const placeOf = (id: string, peer: string): Place => {
+    const address = hostOfPeer(peer);
+    if (!audit.worksFrom(id, address)) return 'outside';
+    return policy.current.missesNetworks(id, address) ? 'untied' : 'inside';
+  };
   const proofs = new ProofVerifier(
     () => parts.tls.brokerId,
     Date.now,
-    ({ identity, peer }) => isOutsideNetworks(identity.spiffeId.id, peer),
+    ({ identity, peer }) => placeOf(identity.spiffeId.id, peer),
   );
   return new Router({
     keyUse: workloadHandlers(parts, trails),
@@ -187,8 +192,7 @@ export function createRouter(
     onCallerEnd: (identity, reason) => parts.refusedWorkloads.requestEnded(identity, reason),
     keyUses: parts.failingRequests,
     onAuthenticated: (connection, spiffeId) => connections.attested(connection, spiffeId),
-    isOutsideNetworks,
-    missesNetworks: (id, peer) => policy.current.missesNetworks(id, hostOfPeer(peer)),
+    placeOf,
     onOverQuota: (connection) => connections.reject(connection, 'too many refused requests'),
     onInternalError: (method, error) =>
       log('error', 'internal error', {

@@ -133,6 +133,33 @@ it('gives callers that only untied rules serve a whole allowance, apart from the
   expect(await sign(await dial(HOME))).toBe(status.OK);
 });
 
+it('lets the original connect while callers that only untied rules serve hold all that they may', async () => {
+  await tieTo(HOME, (id) => id === 'payments-signs');
+  const outcomes: number[] = [];
+  for (let i = 0; i < 34; i++) outcomes.push(await sign(await dial(`127.0.1.${i + 1}`)));
+  expect(outcomes).toEqual([
+    ...Array(30).fill(status.PERMISSION_DENIED),
+    ...Array(4).fill(status.RESOURCE_EXHAUSTED),
+  ]);
+  expect([await sign(await dial(HOME)), await sign(await dial(HOME))]).toEqual([status.OK, status.OK]);
+});
+
+it('moves an open connection when a rule ends, without a reload', async () => {
+  const file = join(instance.directory, 'policy.yaml');
+  const before = await readFile(file, 'utf8');
+  onTestFinished(() => writeFile(file, before));
+  const policy = parse(before);
+  const notAfter = new Date(Date.now() + 8000).toISOString().replace(/\.\d+/, '');
+  const grant = { workloads: [PAYMENTS], keys: ['payments/jwt'], operations: ['sign'] };
+  policy.rules.push({ id: 'visit', ...grant, networks: [`${ELSEWHERE}/32`], 'not-after': notAfter });
+  await writeFile(file, stringify(policy));
+  expect(await type('policy reload')).toMatchObject({ code: 0 });
+  const visitor = await dial(ELSEWHERE);
+  expect(await sign(visitor)).toBe(status.OK);
+  const threeAtOnce = () => Promise.all([sign(visitor), sign(visitor), sign(visitor)]);
+  await expect.poll(threeAtOnce, { timeout: 40_000, interval: 1000 }).toContain(status.RESOURCE_EXHAUSTED);
+});
+
 it('gives a copy little memory', async () => {
   const copy = await dial(ELSEWHERE);
   expect(await hold(copy, 2, 2 << 20)).toBe(1);

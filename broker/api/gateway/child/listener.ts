@@ -5,7 +5,7 @@ import { once } from 'node:events';
 import { type BoundSocket, createServer, type Socket, type Server as TcpServer } from 'node:net';
 import { createServer as createTlsServer, TLSSocket, type Server as TlsServer } from 'node:tls';
 import { joinHostPort } from '../../../../policy/names/peer-address.ts';
-import { type Place, shareLimit } from '../../../../policy/names/share.ts';
+import { type Place, shareLimit, shareName } from '../../../../policy/names/share.ts';
 import { IdentityError, type WorkloadIdentity } from '../../../identity/identity.ts';
 import { ClientTrust } from '../../../identity/x509/client-trust.ts';
 import { chainOf } from '../../../identity/x509/peer-chain.ts';
@@ -34,7 +34,7 @@ import { balancerMatcher, type Peer, readProxyHeader } from './opening/proxy-pro
 import { RefusedClients } from './refused-clients.ts';
 import { RefusedConnections } from './refused-connections.ts';
 import { keyOf, type SocketAddresses, UNKNOWN, UnauthenticatedPool } from './unauthenticated-pool.ts';
-import { type CallCounts, MemoryQuota, shareAt, Workload } from './workload.ts';
+import { type CallCounts, MemoryQuota, Workload } from './workload.ts';
 
 /** A client has this long to start its handshake, and as long again to finish it once it has its turn. */
 const HANDSHAKE_TIMEOUT_MS = 5_000;
@@ -75,6 +75,8 @@ export interface Connection extends CallCounts {
   workload: Workload;
   /** Undefined until the broker has answered the Open frame. */
   place: Place | undefined;
+  /** The limit that refuses it if its first place is `untied`. */
+  readonly limitIfUntied: ConnectionLimit | undefined;
   readonly held: MemoryQuota;
   hasSentRequest: boolean;
   /** True once the broker has answered a call with an error that only another certificate can cure. */
@@ -250,7 +252,7 @@ export class Listener {
     if (connection === undefined || connection.socket.destroyed || !this.#unattested.has(connection)) {
       return undefined;
     }
-    const limit = this.#limitReachedBy(connection.socket, spiffeId);
+    const limit = this.#limitReachedBy(connection.socket, spiffeId, connection.place);
     if (limit !== undefined) {
       this.#handlers.refused('too-many-connections');
       connection.refusal = tooManyConnections(limit, 'unknown');
@@ -267,6 +269,11 @@ export class Listener {
     const connection = this.#byNumber.get(number);
     if (connection === undefined || connection.socket.destroyed) return;
     const isFirst = connection.place === undefined;
+    if (isFirst && place === 'untied' && connection.limitIfUntied !== undefined) {
+      this.#release(connection);
+      this.#explainLimit(connection.socket, connection.limitIfUntied);
+      return;
+    }
     connection.place = place;
     if (!this.#unattested.has(connection)) this.#move(connection, connection.workload.spiffeId);
     if (isFirst && !connection.socket.destroyed) this.#handlers.placed(connection);
@@ -295,7 +302,7 @@ export class Listener {
 
   #workloadOf(spiffeId: string, place: Place): Workload {
     return this.#workloads.getOrInsertComputed(
-      shareAt(spiffeId, place),
+      shareName(spiffeId, place),
       () => new Workload(spiffeId, this.#held.ofWorkload(place === 'outside'), this.#configuration, place),
     );
   }
@@ -397,11 +404,15 @@ export class Listener {
     return undefined;
   }
 
-  #limitReachedBy(socket: TLSSocket, spiffeId: string): ConnectionLimit | undefined {
+  /** An `untied` caller also counts the original's connections, but cannot use up the original's reserved slots. */
+  #countFor(spiffeId: string, place: Place): number {
+    const countAt = (one: Place): number => this.#workloads.get(shareName(spiffeId, one))?.connections ?? 0;
+    return place === 'untied' ? countAt('inside') + countAt('untied') : countAt('inside');
+  }
+
+  #limitReachedBy(socket: TLSSocket, spiffeId: string, place: Place = 'inside'): ConnectionLimit | undefined {
     const { address } = this.#peerOf(socket);
-    const countAt = (place: Place): number => this.#workloads.get(shareAt(spiffeId, place))?.connections ?? 0;
-    // A newcomer's place is not known yet. Without the sum, one ID could take the slots reserved for the others.
-    const limit = this.#limitReached(address, countAt('inside') + countAt('untied'));
+    const limit = this.#limitReached(address, this.#countFor(spiffeId, place));
     // A workload that has used up only its own share leaves room for the others.
     this.headroom.noteDecision(limit && (() => this.#limitReached(address)));
     return limit;
@@ -438,6 +449,10 @@ export class Listener {
       this.#open(socket, chain, verdict);
       return;
     }
+    this.#explainLimit(socket, limit);
+  }
+
+  #explainLimit(socket: TLSSocket, limit: ConnectionLimit): void {
     this.#explain({ reason: 'too-many-connections' }, socket, tooManyConnections(limit, 'no'), OVER_LIMIT_MS);
   }
 
@@ -464,6 +479,8 @@ export class Listener {
     const workload = isSelfSigned
       ? Workload.forUnattested(this.#heldByUnauthenticated, this.#configuration)
       : this.#workloadOf(identity.spiffeId.id, 'inside');
+    const limitIfUntied =
+      identity && this.#limitReached(address, this.#countFor(identity.spiffeId.id, 'untied'));
     workload.connections += 1;
     const connection: Connection = {
       number: ++this.#lastNumber,
@@ -479,6 +496,7 @@ export class Listener {
       openedAt: performance.now(),
       workload,
       place: undefined,
+      limitIfUntied,
       requests: 0,
       watches: 0,
       held: workload.held.ofConnection(),
@@ -493,13 +511,18 @@ export class Listener {
     else this.#admit(socket);
     socket.once('close', () => {
       this.#byAddresses.delete(key);
-      this.#byNumber.delete(connection.number);
-      this.#unattested.delete(connection);
-      connection.workload.connections -= 1;
-      this.#forgetIfUnused(connection.workload);
-      this.#handlers.closed(connection);
+      this.#release(connection);
     });
     this.#handlers.opened(connection);
+  }
+
+  /** Frees the connection's slot, and reports it closed. Idempotent. */
+  #release(connection: Connection): void {
+    if (!this.#byNumber.delete(connection.number)) return;
+    this.#unattested.delete(connection);
+    connection.workload.connections -= 1;
+    this.#forgetIfUnused(connection.workload);
+    this.#handlers.closed(connection);
   }
 
   /** Counts the connection against its address until it closes. */

@@ -1,7 +1,7 @@
 /** Limits a gateway's memory and concurrent requests per connection, per workload and in total. */
 
 import type { Http2Session } from 'node:http2';
-import { type Place, shareLimit } from '../../../../policy/names/share.ts';
+import { type Place, shareLimit, shareName } from '../../../../policy/names/share.ts';
 
 const MAX_PER_CONNECTION = 16 << 20;
 /** Covers all connections of one SPIFFE ID, and equals the broker's own limit. */
@@ -110,10 +110,6 @@ interface WorkloadLimits {
   readonly maxStreamsPerConnection: number;
 }
 
-export function shareAt(spiffeId: string, place: Place): string {
-  return `${spiffeId} ${place}`;
-}
-
 /** One connection's part of its workload's counts, which moves with the connection. */
 export interface CallCounts {
   requests: number;
@@ -145,7 +141,7 @@ export class Workload {
   constructor(spiffeId: string, held: MemoryQuota, limits: WorkloadLimits, place: Place = 'inside') {
     this.spiffeId = spiffeId;
     this.isOutside = place === 'outside';
-    this.share = shareAt(spiffeId, place);
+    this.share = shareName(spiffeId, place);
     this.held = held;
     this.#limits = limits;
     this.#streams = limits.maxStreamsPerConnection;
