@@ -394,9 +394,10 @@ export class Router {
     own.call.isOutside = own.isOutside;
     if (this.#isHurried) own.call.hurry();
     if (own.method.service !== 'KeyUse') return own.call;
-    own.call.onTokenWork = (operation) => {
+    const onTokenWork: Call['onTokenWork'] = (operation) => {
       own.work ??= this.#options.keyUses?.began(operation);
     };
+    own.call.onTokenWork = onTokenWork;
     return own.call;
   }
 
