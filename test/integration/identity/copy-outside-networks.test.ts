@@ -5,6 +5,7 @@ import { readFile, writeFile } from 'node:fs/promises';
 import { type ClientHttp2Session, connect } from 'node:http2';
 import { connect as connectTcp } from 'node:net';
 import { join } from 'node:path';
+import { setTimeout as sleep } from 'node:timers/promises';
 import { connect as connectTls } from 'node:tls';
 import { status } from '@grpc/grpc-js';
 import { afterAll, beforeAll, beforeEach, expect, it, onTestFinished, vi } from 'vitest';
@@ -158,6 +159,15 @@ it('moves an open connection when a rule ends, without a reload', async () => {
   expect(await sign(visitor)).toBe(status.OK);
   const threeAtOnce = () => Promise.all([sign(visitor), sign(visitor), sign(visitor)]);
   await expect.poll(threeAtOnce, { timeout: 40_000, interval: 1000 }).toContain(status.RESOURCE_EXHAUSTED);
+});
+
+it('serves a connection that opened while the broker was paused', async () => {
+  process.kill(instance.pid, 'SIGSTOP');
+  onTestFinished(() => void process.kill(instance.pid, 'SIGCONT'));
+  const signed = sign(await dial(HOME));
+  await sleep(1000);
+  process.kill(instance.pid, 'SIGCONT');
+  expect(await signed).toBe(status.OK);
 });
 
 it('gives a copy little memory', async () => {
