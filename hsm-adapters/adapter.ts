@@ -248,6 +248,11 @@ export interface OperationContext {
    * this hook, which must count the attempt against the key.
    */
   readonly beforeRepeat?: () => Promise<void> | void;
+  /**
+   * Called when the call goes to the worker. The returned function is called once, when the worker is done with it,
+   * which may be long after the deadline. It gets true if the device has completed the call.
+   */
+  readonly sent?: (() => (isCompleted: boolean) => void) | undefined;
 }
 
 export type TokenCall = 'C_Sign' | 'C_Encrypt' | 'C_Decrypt' | 'C_GenerateRandom';

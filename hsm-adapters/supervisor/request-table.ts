@@ -11,6 +11,7 @@ import {
 import type { Timers } from '../processes/child-process.ts';
 import { FrameError } from '../processes/frame-channel.ts';
 import { InFlightRequests } from '../processes/in-flight-requests.ts';
+import { pausedMs } from '../processes/pauses.ts';
 import { readTimestamp, TIMESTAMP_BYTES } from '../processes/shared-clock.ts';
 import { type WorkerFailure, WorkerFrame } from '../protocol/worker-frames.ts';
 import type { MeteredObject } from './use-meter.ts';
@@ -33,6 +34,8 @@ interface Pending {
   readonly isForCaller: boolean;
   readonly signal: CancelSignal | undefined;
   readonly trace: TokenTrace | undefined;
+  /** From `OperationContext.sent`. */
+  ended: ((isCompleted: boolean) => void) | undefined;
   onAbort: (() => void) | undefined;
   isAborted: boolean;
   /** True if the caller's promise has settled. The worker may still owe a reply. */
@@ -62,6 +65,8 @@ export class RequestTable {
   #changeSince = 0;
   #cancelTimer: (() => void) | undefined;
   #timerAt = Number.POSITIVE_INFINITY;
+  /** The pauses of this process that the hang limits already allow for. */
+  #pausedMs = pausedMs();
   #isHanging = false;
   #hasServedCaller = false;
   readonly #whenNoOperations: (() => void)[] = [];
@@ -117,6 +122,7 @@ export class RequestTable {
         isForCaller: context.isOwn !== true,
         signal,
         trace: context.trace,
+        ended: undefined,
         onAbort: undefined,
         isAborted: false,
         isSettled: false,
@@ -133,6 +139,7 @@ export class RequestTable {
         return;
       }
       this.#operations += 1;
+      pending.ended = context.sent?.();
       metered?.asked(calls, context.isOwn === true);
       if (signal !== undefined) {
         const onAbort = (): void => this.#abort(id, pending);
@@ -166,6 +173,7 @@ export class RequestTable {
         isForCaller: false,
         signal: undefined,
         trace: undefined,
+        ended: undefined,
         onAbort: undefined,
         isAborted: false,
         isSettled: false,
@@ -205,6 +213,7 @@ export class RequestTable {
     pending.metered?.done(pending.calls);
     if (pending.isForCaller) this.#hasServedCaller = true;
     this.#remove(id, pending);
+    pending.ended?.(true);
     if (pending.isSettled) return;
     if (pending.isAborted) this.#rejectWith(pending, failed('CANCELLED', 'unknown'));
     else {
@@ -219,6 +228,7 @@ export class RequestTable {
     // A token's usage counter may include calls that it rejected.
     pending.metered?.failed(pending.calls, failure.performed !== 'no' || failure.ckr !== undefined);
     this.#remove(id, pending);
+    pending.ended?.(false);
     if (pending.isSettled) return;
     const { reason, performed, message, ckr, isIdTaken } = failure;
     this.#rejectWith(
@@ -243,6 +253,7 @@ export class RequestTable {
     this.#timerAt = Number.POSITIVE_INFINITY;
     for (const pending of all) {
       pending.metered?.failed(pending.calls, true);
+      pending.ended?.(false);
       if (pending.isSettled) continue;
       const reason = pending.isAborted ? 'CANCELLED' : 'TOKEN_UNREACHABLE';
       this.#rejectWith(pending, new AdapterError(reason, message, { performed: 'unknown' }));
@@ -294,6 +305,7 @@ export class RequestTable {
   }
 
   #scheduleSweep(at: number): void {
+    if (this.#cancelTimer === undefined) this.#pausedMs = pausedMs();
     if (at >= this.#timerAt) return;
     this.#cancelTimer?.();
     this.#timerAt = at;
@@ -306,6 +318,7 @@ export class RequestTable {
     this.#cancelTimer = undefined;
     this.#timerAt = Number.POSITIVE_INFINITY;
     const now = this.#timers.now();
+    this.#allowForPauses(now);
     let next = Number.POSITIVE_INFINITY;
     let exceededMs = 0;
     const change = this.#changeLimit();
@@ -321,6 +334,17 @@ export class RequestTable {
     }
     if (next < Number.POSITIVE_INFINITY) this.#scheduleSweep(next);
     if (exceededMs > 0) this.#reportHang(exceededMs);
+  }
+
+  /** While this process does not run, it cannot read the worker's replies. */
+  #allowForPauses(now: number): void {
+    const ms = pausedMs() - this.#pausedMs;
+    if (ms <= 0) return;
+    this.#pausedMs += ms;
+    this.#changeSince = Math.min(now, this.#changeSince + ms);
+    for (const [, pending] of this.#pending) {
+      pending.hangsAt = Math.min(now + pending.hangLimitMs, pending.hangsAt + ms);
+    }
   }
 
   #reportHang(limitMs: number): void {
