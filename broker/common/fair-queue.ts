@@ -1,18 +1,30 @@
+/** What flows pay for their items, if these differ in cost. */
+interface Costs {
+  /** Called once for every served item. */
+  billOf(flow: string): number;
+  /** How far a flow that has used less than its share may go before the others. */
+  credit(): number;
+}
+
+const EQUAL_COSTS: Costs = { billOf: () => 1, credit: () => 0 };
+
 /**
  * Start-time fair queueing (Goyal, Vin and Cheng, 1996), with one flow per workload. Each flow gets its weighted share,
- * and an idle flow earns no credit. A flow's items stay in order unless one cannot be served now.
+ * and an idle flow earns only a bounded credit. A flow's items stay in order unless one cannot be served now.
  */
 export class FairQueue<T> {
   readonly #flows = new Map<string, Flow<T>>();
   /** Min-heap of the non-empty flows, ordered by start tag. */
   readonly #heap: Flow<T>[] = [];
   readonly #weightOf: (flow: string) => number;
-  /** The start tag of the last dispatched item. */
+  readonly #costs: Costs;
+  /** Follows the start tag of the first flow in line. */
   #virtualTime = 0;
   #size = 0;
 
-  /** `weightOf` is called for every item. Weights below 1 count as 1. */
-  constructor(weightOf: (flow: string) => number) {
+  /** Weights below 1 count as 1. */
+  constructor(weightOf: (flow: string) => number, costs: Costs = EQUAL_COSTS) {
+    this.#costs = costs;
     this.#weightOf = weightOf;
   }
 
@@ -41,16 +53,22 @@ export class FairQueue<T> {
     return total;
   }
 
-  push(name: string, item: T): void {
+  firstOf(name: string): T | undefined {
+    return this.lengthOf(name) === 0 ? undefined : this.#flows.get(name)?.first;
+  }
+
+  /** With `isNext`, the item goes before the others of its flow. */
+  push(name: string, item: T, isNext = false): void {
     let flow = this.#flows.get(name);
     if (flow === undefined) {
-      flow = new Flow(name, this.#virtualTime);
+      flow = new Flow(name, this.#earliestTag);
       this.#flows.set(name, flow);
     }
-    flow.push(item);
+    if (isNext) flow.unshift(item);
+    else flow.push(item);
     this.#size++;
     if (flow.length === 1) {
-      flow.tag = Math.max(flow.tag, this.#virtualTime);
+      flow.tag = Math.max(flow.tag, this.#earliestTag);
       this.#add(flow);
     }
   }
@@ -71,10 +89,11 @@ export class FairQueue<T> {
         continue;
       }
       taken = flow;
-      this.#virtualTime = flow.tag;
+      this.#virtualTime = Math.max(this.#virtualTime, (passed[0] ?? flow).tag);
       flow.shift();
       this.#size--;
-      if (outcome === true) flow.tag += 1 / Math.max(1, this.#weightOf(flow.name));
+      const bill = outcome === true ? this.#costs.billOf(flow.name) : 0;
+      flow.tag += bill / Math.max(1, this.#weightOf(flow.name));
       if (flow.length > 0) this.#add(flow);
     }
     for (const flow of passed) this.#add(flow);
@@ -92,10 +111,14 @@ export class FairQueue<T> {
     }
     // Retire flows only after the heap is rebuilt, because `#retire` clears all flows if the heap is empty.
     for (const flow of before) if (flow.length === 0) this.#retire(flow);
-    // An empty flow needs to be kept only while its tag is ahead of the virtual time.
+    // An empty flow needs to be kept only while its tag is ahead of that of a new one.
     for (const [name, flow] of this.#flows) {
-      if (flow.length === 0 && flow.tag <= this.#virtualTime) this.#flows.delete(name);
+      if (flow.length === 0 && flow.tag <= this.#earliestTag) this.#flows.delete(name);
     }
+  }
+
+  get #earliestTag(): number {
+    return this.#virtualTime - this.#costs.credit();
   }
 
   #retire(flow: Flow<T>): void {
@@ -105,7 +128,7 @@ export class FairQueue<T> {
       this.#virtualTime = 0;
       return;
     }
-    if (flow.tag <= this.#virtualTime) this.#flows.delete(flow.name);
+    if (flow.tag <= this.#earliestTag) this.#flows.delete(flow.name);
   }
 
   #add(flow: Flow<T>): void {
@@ -162,6 +185,11 @@ class Flow<T> {
 
   push(item: T): void {
     this.#items.push(item);
+  }
+
+  unshift(item: T): void {
+    if (this.#head > 0) this.#items[--this.#head] = item;
+    else this.#items.unshift(item);
   }
 
   shift(): void {

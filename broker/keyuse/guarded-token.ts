@@ -27,6 +27,7 @@ export class GuardedToken {
   readonly #recheck: (hasUsedKey: boolean) => void;
   readonly #reserve: (contentSha256: () => Uint8Array) => Promise<void> | undefined;
   readonly #isForKey: boolean;
+  readonly #sent: OperationContext['sent'];
   #content: DigestedContent | undefined;
   #contentSha256: (() => Uint8Array) | undefined;
   #isReserved = false;
@@ -45,7 +46,9 @@ export class GuardedToken {
     reserve: (contentSha256: () => Uint8Array) => Promise<void> | undefined,
     isForKey: boolean,
     decryptsCanary: () => Promise<boolean>,
+    sent?: OperationContext['sent'],
   ) {
+    this.#sent = sent;
     this.decryptsCanary = decryptsCanary;
     this.#isForKey = isForKey;
     this.#token = token;
@@ -140,7 +143,7 @@ export class GuardedToken {
     this.recheck();
     this.#hasDrawn = true;
     try {
-      return await this.#token.random(bytes, context);
+      return await this.#token.random(bytes, this.#repeatable(context));
     } catch (error) {
       if (!this.#isForKey || this.hasUsedKey || !(error instanceof AdapterError)) throw error;
       throw withPerformed(error, 'no');
@@ -152,7 +155,7 @@ export class GuardedToken {
       await count?.();
       this.recheck();
     };
-    return { deadline, signal, trace, beforeRepeat };
+    return { deadline, signal, trace, beforeRepeat, sent: this.#sent };
   }
 
   /** Rechecks after the reservation, because the use can become invalid while the reservation is being written. */

@@ -120,7 +120,7 @@ describe('at three times the capacity, callers get nine tenths of it', () => {
 
   it('from devices that run one command at a time', async () => {
     for (const token of world.fixture.tokens) token.capacity = 4;
-    for (const device of [world.one, world.two]) device.isSerial = true;
+    for (const device of [world.one, world.two]) device.width = 1;
     await relearn(5);
     expect(await usefulShare(CAPACITY / 2, 8)).toBeGreaterThan(0.9);
   });

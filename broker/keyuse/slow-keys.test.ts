@@ -73,7 +73,7 @@ describe('a key that is slow on one token', () => {
   });
 
   it('is told from the other keys on a device that runs one command at a time', async () => {
-    world.one.isSerial = true;
+    world.one.width = 1;
     world.one.ms = world.only('app/rare', 1500);
     expect(await world.run({ rate: 10, seconds: 30 }, RARE)).toEqual([[], []]);
     const slow = world.fixture.pool.health(world.fixture.token).slowOperations.all();
@@ -198,7 +198,7 @@ describe('a healthy device that runs one command at a time', () => {
   /** Returns the names of all keys that were slow during the loads, and undefined if a whole token was. */
   async function slowKeysDuring(...loads: Load[]): Promise<(string | undefined)[]> {
     for (const device of [world.one, world.two]) {
-      device.isSerial = true;
+      device.width = 1;
       device.ms = world.only('app/rare', 850);
     }
     const slowKeys = new Set<string | undefined>();

@@ -98,6 +98,8 @@ export class Stalls {
     if (watch.waitedMs <= MIN_PATIENCE_MS || watch.waitedMs <= this.#stallMs(attempt, token)) return;
     if (!watch.isReported) this.#pool.health(token).doubt(attempt.operation);
     watch.isReported = true;
+    // If every token is this slow, another call would only add to their work.
+    if (watch.waitedMs <= URGENT_STALL_FACTOR * this.#pool.presentMs(attempt.operation)) return;
     if (watch.onStall(token)) this.#end(watch);
   }
 

@@ -44,7 +44,7 @@ export const CAUSE_HINTS: Readonly<Record<Cause, string>> = {
   'object-unsuitable': `an operator can list the token's objects with ${commandName('inventory')}; docs/guides/import-keys.md says which objects Lastmile accepts`,
   'token-state': `${lastmile`tokens list`} shows the state of each token`,
   'token-unsupported': `use another algorithm, or a key on another token; an operator can test what a token supports with ${commandName('doctor')}`,
-  'token-overloaded': 'try again; if this persists, the tokens have too few sessions for the load',
+  'token-overloaded': 'try again; if this persists, the tokens are too slow or too few for the load',
   'token-refused': "if this persists, an operator must check the key's permissions and the quotas on the HSM",
   'key-served-elsewhere':
     "try again at another member: give a Lastmile client all members' addresses, and a stock gRPC client that of a load balancer",

@@ -4,8 +4,13 @@
 const OVERLOADED_MS = 1000;
 /** Covers a wait in the worker's queue, and a second call that checks the result. */
 const SAFETY_FACTOR = 4;
+/** Without the last queued request, the token would be idle. So that one needs only this many times its duration. */
+const LAST_FACTOR = 2;
 /** Covers the audit entry and the way back to the caller. */
 const RESPONSE_MS = 250;
+
+/** A `bystander` waits beside another workload's flood. No other request waits beside the `last`. */
+export type Place = 'ordinary' | 'bystander' | 'last';
 
 export interface QueuedRequest {
   readonly queuedAt: number;
@@ -21,12 +26,18 @@ export class LateRequests {
   #refusedAt = Number.NEGATIVE_INFINITY;
 
   /** `needMs` is the operation's recent duration on the fastest token that it may use, or 0 if that is unknown. */
-  isTooLate({ queuedAt, deadline }: QueuedRequest, needMs: number, now: number): boolean {
+  isTooLate(
+    { queuedAt, deadline }: QueuedRequest,
+    needMs: number,
+    now: number,
+    place: Place = 'ordinary',
+  ): boolean {
     if (needMs === 0) return false;
     const leftMs = deadline - now;
     if (leftMs < needMs) return true;
-    if (!this.isOverloaded(now)) return false;
-    return leftMs < Math.min(safeMs(needMs), (deadline - queuedAt) / 2);
+    if (place === 'bystander' || !this.isOverloaded(now)) return false;
+    const marginMs = place === 'last' ? LAST_FACTOR * needMs : safeMs(needMs);
+    return leftMs < Math.min(marginMs, (deadline - queuedAt) / 2);
   }
 
   isOverloaded(now: number): boolean {

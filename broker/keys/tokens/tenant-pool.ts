@@ -131,7 +131,10 @@ export class TenantPool extends TokenPool {
         taken: 0,
         left: limits.rate,
         at: now,
-        waiting: new FairQueue(() => 1),
+        waiting: new FairQueue(() => 1, {
+          billOf: (subject) => this.accounts.bill(subject, 'tenant'),
+          credit: () => this.accounts.creditMs,
+        }),
         late: new LateRequests(),
         sweep: undefined,
       };

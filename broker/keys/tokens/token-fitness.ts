@@ -61,7 +61,7 @@ export class TokenFitness {
   ): Fitness {
     const fitness = this.of(token, version, operation, now);
     if (fitness !== FITNESS.slow) return fitness;
-    return fitnessWithin(timeMs, this.#sources.healthOf(token, now).verdictOn(operation)?.ms);
+    return fitnessWithin(timeMs, this.#sources.healthOf(token, now).verdictMs(operation, now));
   }
 
   /** Returns the token's fitness for the operation of the version that it does worst. */

@@ -9,8 +9,10 @@ import {
 } from '../../../hsm-adapters/adapter.ts';
 import type { KeyOperation } from '../key-self-test.ts';
 import { RecentTimes } from './recent-times.ts';
+import { SlowRun } from './sharing/slow-run.ts';
+import { TokenCalls } from './sharing/token-calls.ts';
 import { type Slowness, SlowOperations } from './slow-operations.ts';
-import { UsualTimes } from './usual-times.ts';
+import { kindOf, UsualTimes } from './usual-times.ts';
 
 /** An `open` circuit gets no work for a while. It is then `half-open`, and the last resort, until a trial passes. */
 export type Circuit = 'closed' | 'open' | 'half-open';
@@ -65,12 +67,15 @@ export class TokenHealth {
   idleTrialWaitMs: number | undefined;
   readonly usual = new UsualTimes();
   readonly slowOperations = new SlowOperations();
+  readonly calls = new TokenCalls();
   /** The last operations of two different key versions that took their usual time, the latest first. */
   lastAnswered: readonly KeyOperation[] = [];
   recent = new RecentTimes();
   /** True if the token was found slow for everything but its probe. */
   isProbeFast = false;
   readonly #requestTrial: (operation: KeyOperation | undefined) => void;
+  /** By kind of operation. */
+  readonly #slowRuns = new Map<number, SlowRun>();
   #isDoubted = false;
   /** Set if the token is slow for everything. */
   #slow: Slowness | undefined;
@@ -103,6 +108,12 @@ export class TokenHealth {
   /** Returns the verdict that the operation is slow here, alone or like everything else. */
   verdictOn(operation: KeyOperation | undefined): Slowness | undefined {
     return this.#slow ?? this.slowOperations.of(operation);
+  }
+
+  /** Returns how long the operation takes here, if it is slow. */
+  verdictMs(operation: KeyOperation | undefined, now: number): number | undefined {
+    const verdict = this.verdictOn(operation);
+    return verdict && this.calls.withoutQueue(verdict.ms, now);
   }
 
   /** True if callers are missing their deadlines here, so that finding the cause matters more than a further delay. */
@@ -214,7 +225,8 @@ export class TokenHealth {
         this.#progressed(now);
         this.#failuresInRow = 0;
         if (isTypical) this.#updateEstimate(ms);
-        if (error === undefined) this.#completed(operation, ms, now, hasBacklog);
+        if (error !== undefined) break;
+        this.#completed(operation, ms, this.usual.add(operation, ms), now, hasBacklog);
         break;
       case 'failed':
         this.#progressed(now);
@@ -234,23 +246,63 @@ export class TokenHealth {
     }
   }
 
+  /** Records that the device has completed an operation whose caller had left. Its usual time stays. */
+  completedLate(
+    { operation, givenAt, rounds, login }: InFlightOperation,
+    now: number,
+    hasBacklog: boolean,
+  ): void {
+    if (login !== this.#login) return;
+    const ms = (now - givenAt) / rounds;
+    this.#completed(operation, ms, this.usual.isUsual(operation, ms), now, hasBacklog);
+  }
+
+  /** True if only a trial can show that the operation is well again, or a request suggests that it is. */
+  mayHaveRecovered(operation: KeyOperation | undefined, now: number): boolean {
+    if (this.verdictOn(operation)?.isOutdated === true) return true;
+    return this.slowOperations.of(operation) !== undefined && this.recent.ownMs(operation, now) === undefined;
+  }
+
+  /** Returns how long calls take here at present, or 0 if that is unknown. */
+  presentMs(operation: KeyOperation | undefined, now: number): number {
+    return this.calls.crowdedMs(now) ?? this.recent.kindMs(operation, now) ?? 0;
+  }
+
   #progressed(now: number): void {
     this.#progressAt = now;
     this.#silentSince = undefined;
   }
 
-  #completed(operation: KeyOperation | undefined, ms: number, now: number, hasBacklog: boolean): void {
-    const isUsual = this.usual.add(operation, ms);
+  #completed(
+    operation: KeyOperation | undefined,
+    ms: number,
+    isUsual: boolean,
+    now: number,
+    hasBacklog: boolean,
+  ): void {
+    const isLasting = this.#isLasting(operation, ms, isUsual, now);
     const verdict = this.verdictOn(operation);
     // A stall, or a pause of the host, must not refuse the requests that follow it.
-    if (!isUsual && verdict === undefined) return;
+    if (!isUsual && !isLasting && verdict === undefined) return;
     if (isUsual && verdict !== undefined) verdict.isOutdated = true;
-    if (hasBacklog && operation !== undefined) this.recent.addOwn(operation, ms, now);
+    const mayWait = hasBacklog || this.calls.limit.isLowered;
+    if (mayWait && operation !== undefined) this.recent.addOwn(operation, ms, now);
     if (this.slowOperations.of(operation) !== undefined) return;
     this.recent.addTypical(operation, ms, now);
     if (isUsual && operation !== undefined && operation.version.id !== this.lastAnswered[0]?.version.id) {
       this.lastAnswered = [operation, ...this.lastAnswered.slice(0, 1)];
     }
+  }
+
+  /** Records a completion, and returns true if it is as slow as those before it. */
+  #isLasting(operation: KeyOperation | undefined, ms: number, isUsual: boolean, now: number): boolean {
+    const { calls } = this;
+    const run = this.#slowRuns.getOrInsertComputed(kindOf(operation), newSlowRun);
+    run.add(!isUsual, now);
+    calls.completed(isUsual, now);
+    if (run.isLasting) return true;
+    // An operation may consist of two calls.
+    return calls.crowdedMs(now) !== undefined && ms <= 2 * calls.limit.stallMs;
   }
 
   #countError(verdict: Verdict, error: unknown): void {
@@ -273,9 +325,14 @@ export class TokenHealth {
 
   /** Estimates one operation on one session; 0 if unknown. If `isBusy`, the time without a response counts too. */
   serviceMs(now: number, isBusy: boolean): number {
-    const silenceMs = isBusy ? now - (this.#silentSince ?? now) : 0;
+    const silenceMs = isBusy ? this.silenceMs(now) : 0;
     if (this.#answers === 0 && silenceMs < MIN_SERVICE_MS) return 0;
     return Math.max(MIN_SERVICE_MS, this.#serviceMs, silenceMs);
+  }
+
+  /** Returns how long ago it got the first operation after its last response. */
+  silenceMs(now: number): number {
+    return now - (this.#silentSince ?? now);
   }
 
   /** The estimate without the present silence. Undefined until there are enough responses. */
@@ -290,7 +347,9 @@ export class TokenHealth {
 
   /** Call after each operation. The headroom stays between 0 and `max`. */
   adjustHeadroom(hasRunDry: boolean, max: number): void {
-    if (hasRunDry) this.#headroom = Math.min(max, this.#headroom + HEADROOM_GROWTH);
+    // A limit makes the worker run out of work on purpose.
+    const isStarved = hasRunDry && !this.calls.limit.isLowered;
+    if (isStarved) this.#headroom = Math.min(max, this.#headroom + HEADROOM_GROWTH);
     else this.#headroom = Math.max(0, this.#headroom - HEADROOM_DECAY);
   }
 
@@ -309,6 +368,10 @@ export class TokenHealth {
     this.#failuresInRow = 0;
     this.#requestTrial(operation);
   }
+}
+
+function newSlowRun(): SlowRun {
+  return new SlowRun();
 }
 
 /** Classifies an operation's outcome. `error` is undefined on success. */

@@ -1,31 +1,24 @@
 /** Load-balances operations across tokens, and queues them when the tokens are full. */
 
 import { setTimeout as pause } from 'node:timers/promises';
-import type { OperationContext, TokenAdapter } from '../../../hsm-adapters/adapter.ts';
-import { brokerShuttingDown, Failure } from '../../common/errors/failure.ts';
-import { FairQueue } from '../../common/fair-queue.ts';
+import { isServing, type OperationContext, type TokenAdapter } from '../../../hsm-adapters/adapter.ts';
+import { brokerShuttingDown } from '../../common/errors/failure.ts';
 import type { Freezes } from '../../state/freezes.ts';
 import type { KeyVersion } from '../key-catalog.ts';
 import type { KeyOperation } from '../key-self-test.ts';
 import type { Binding, DueTest, TokenKeys } from '../token-keys.ts';
-import { LateRequests, lacksMargin, type QueuedRequest } from './late-requests.ts';
 import { MacDisagreements } from './mac-disagreements.ts';
 import { noUsableTokenFailure, placementOf } from './placement.ts';
+import { MAX_WAITING_PER_WORKLOAD, RequestQueues, SWEEP_MS, type TokenRequest } from './request-queues.ts';
 import { SelfTestWaits } from './self-test-waits.ts';
+import type { TimedCall, Work } from './sharing/pending-work.ts';
+import { TimeAccounts } from './sharing/time-accounts.ts';
+import type { RequestTime } from './sharing/token-calls.ts';
 import { FITNESS, type Fitness, TokenFitness } from './token-fitness.ts';
 import { type Circuit, type InFlightOperation, TokenHealth, verdictOf } from './token-health.ts';
 import { type Mark, operationName, type TokenMarks } from './token-marks.ts';
 import { DOUBTFUL_SERVICE_MS, PIPELINING, TokenRanking } from './token-ranking.ts';
 import { TokenTrials } from './token-trials.ts';
-
-interface TokenRequest {
-  readonly subject: string;
-  readonly version: KeyVersion | undefined;
-  readonly context: OperationContext;
-  readonly except: TokenAdapter | undefined;
-  readonly only: ReadonlySet<string> | undefined;
-  readonly operation: KeyOperation | undefined;
-}
 
 /** Asks for a free session on another token than `beside`. */
 export interface SpareRequest extends Omit<TokenRequest, 'except'> {
@@ -37,28 +30,13 @@ export interface SpareRequest extends Omit<TokenRequest, 'except'> {
   readonly accepts?: ((token: TokenAdapter) => boolean) | undefined;
 }
 
-interface Waiting extends QueuedRequest {
-  readonly request: TokenRequest;
-  readonly resolve: (binding: Binding | Promise<Binding>) => void;
-  readonly reject: (failure: Failure) => void;
-  isOver: boolean;
-}
-
-/** Operations waiting for one set of tokens. `given` counts those served, each divided by the waiting workloads. */
-interface Queue {
-  readonly items: FairQueue<Waiting>;
-  readonly late: LateRequests;
-  given: number;
-  /** Operations served since `since`, which gives the queue's recent throughput. */
-  served: number;
-  since: number;
-}
-
 type OnToken = Pick<Binding, 'token'>;
 
 /** A reserved slot at a token. */
-interface Slot extends Binding {
+interface Slot extends Binding, RequestTime {
   readonly inFlight: InFlightOperation;
+  readonly work: Work;
+  readonly health: TokenHealth;
 }
 
 export interface TokenLoad {
@@ -70,12 +48,10 @@ export interface TokenLoad {
   readonly marks: readonly Mark[];
 }
 
-const MAX_WAITING_PER_WORKLOAD = 2048;
-const MAX_WAITING = 16_384;
 /** A second attempt may pass this many queued requests. Under overload, it would only take another request's result. */
 const SHORT_QUEUE = 8;
-const SWEEP_MS = 25;
-const RATE_WINDOW_MS = 1000;
+/** After this long without a request, a token may get as many calls as its sessions allow again. */
+const IDLE_MS = 4000;
 /** A slow token takes a request that a fit one could serve later only if it has this many times its last trial left. */
 const OVERFLOW_MARGIN = 1.5;
 /** A peer usually takes at most this factor longer, plus a margin for the noise in measuring a fast token. */
@@ -83,29 +59,24 @@ const PEER_FACTOR = 3;
 const PEER_MARGIN_MS = 5;
 
 /**
- * Selects a token for each operation by health and load. Workloads share capacity by weighted fair queuing, so one that
- * floods the pool delays only itself.
+ * Selects a token for each operation by health and load. Workloads share the tokens' time by weighted fair queuing,
+ * so one that floods the pool delays only itself.
  *
- * Invariants: a binding from `choose` holds its slot until `release`; an operation leaves the queue exactly once; an
- * expired or cancelled operation never reaches a token.
+ * Invariant: a binding from `choose` holds its slot until `release`.
  */
 export class TokenPool {
   readonly marks: TokenMarks;
   readonly fitness: TokenFitness;
   readonly disagreements = new MacDisagreements();
+  protected readonly accounts = new TimeAccounts();
   readonly #keys: TokenKeys;
   readonly #trials: TokenTrials;
   readonly #ranking: TokenRanking;
-  readonly #weightOf: (subject: string) => number;
-  /** One queue per set of tokens, so that work for a stuck token does not block work for others. */
-  readonly #queues = new Map<string, Queue>();
-  /** The `given` of the queue served last. A newly active queue starts from it. */
-  #given = 0;
+  readonly #queues: RequestQueues;
   readonly #taken = new Map<TokenAdapter, number>();
   readonly #health = new Map<TokenAdapter, TokenHealth>();
   readonly #selfTests = new SelfTestWaits(MAX_WAITING_PER_WORKLOAD);
-  #waiting = 0;
-  #sweep: NodeJS.Timeout | undefined;
+  #takenAt = 0;
   #isClosed = false;
 
   constructor(
@@ -116,25 +87,33 @@ export class TokenPool {
   ) {
     this.marks = marks;
     this.#keys = keys;
-    this.#weightOf = weightOf;
     const healthOf = (token: TokenAdapter, now?: number): TokenHealth => this.health(token, now);
     const fitness = new TokenFitness({ keys, freezes, marks, healthOf });
     this.fitness = fitness;
     this.#ranking = new TokenRanking(healthOf, (token) => this.#inFlight(token));
-    this.#trials = new TokenTrials({ keys, marks, fitness, healthOf, changed: () => this.pump() });
+    this.#queues = new RequestQueues({
+      ranking: this.#ranking,
+      accounts: this.accounts,
+      weightOf,
+      candidates: (request, now) => this.#candidates(request, now),
+      chooseAfter: (selfTest, request) => this.#chooseAfter(selfTest, request),
+      take: (binding, request, queuedAt, now) => this.#take(binding, request, queuedAt, now),
+    });
+    const sources = { keys, marks, fitness, healthOf, changed: () => this.pump() };
+    this.#trials = new TokenTrials(sources, this.#queues.floods);
   }
 
   get waiting(): number {
-    return this.#waiting;
+    return this.#queues.size;
   }
 
   protected get isWorkWaiting(): boolean {
-    return this.#waiting > 0;
+    return this.#queues.size > 0;
   }
 
   /** True if an operation waits for a session, here or in a worker. */
   get hasBacklog(): boolean {
-    if (this.#waiting > 0) return true;
+    if (this.#queues.size > 0) return true;
     for (const [token, taken] of this.#taken) if (taken > token.capacity) return true;
     return false;
   }
@@ -182,17 +161,11 @@ export class TokenPool {
     const candidates = this.#candidates(request, now);
     if (candidates instanceof Promise) return this.#chooseAfter(candidates, request);
     const name = this.#queueName(request, now);
-    let queue = this.#queues.get(name);
-    if (queue === undefined || queue.items.size === 0) {
-      const free = this.#ranking.best(candidates, request, 0, now, now);
-      if (free !== undefined) return this.#take(free, request.operation, now);
-    }
-    if (queue === undefined) {
-      const items = new FairQueue<Waiting>(this.#weightOf);
-      queue = { items, late: new LateRequests(), given: this.#given, served: 0, since: now };
-      this.#queues.set(name, queue);
-    }
-    return this.#enqueue(queue, request, candidates, now);
+    const free = this.#queues.isEmpty(name)
+      ? this.#ranking.best(candidates, request, 0, now, now)
+      : undefined;
+    if (free === undefined) return this.#queues.add(name, request, candidates, now);
+    return this.#take(free, request, now, now);
   }
 
   /** An operation that is slow somewhere has fewer tokens to wait for, and must not hold up the others. */
@@ -202,35 +175,6 @@ export class TokenPool {
     const isSlow = (token: TokenAdapter): boolean =>
       this.health(token, now).slowOperations.of(operation) !== undefined;
     return this.#keys.tokens.some(isSlow) ? `${placement} ${operationName(operation)}` : placement;
-  }
-
-  #enqueue(
-    queue: Queue,
-    request: TokenRequest,
-    candidates: readonly Binding[],
-    now: number,
-  ): Promise<Binding> {
-    const { subject, context, operation } = request;
-    const { deadline } = context;
-    const needMs = this.#ranking.leastMs(candidates, operation, deadline - now, now);
-    if (needMs > 0 && now + this.#leastWaitMs(queue, subject, candidates, now) + needMs > deadline) {
-      throw tooLate(queue, { queuedAt: now, deadline }, needMs, now);
-    }
-    if (this.#waiting >= MAX_WAITING || queue.items.lengthOf(subject) >= MAX_WAITING_PER_WORKLOAD) {
-      throw new Failure('BUSY', 'too much work is waiting for the token: slow down and try again', {
-        because: 'token-overloaded',
-      });
-    }
-    if (queue.items.size === 0) {
-      queue.given = Math.max(queue.given, this.#given);
-      queue.served = 0;
-      queue.since = now;
-    }
-    this.#waiting++;
-    this.#sweep ??= setInterval(() => this.#sweepAll(), SWEEP_MS);
-    return new Promise((resolve, reject) =>
-      queue.items.push(subject, { queuedAt: now, deadline, request, resolve, reject, isOver: false }),
-    );
   }
 
   /** Returns the operation's recent duration on the fastest token that it would go to, or 0 if that is unknown. */
@@ -253,9 +197,9 @@ export class TokenPool {
     const free = this.#spareOthers(request, now);
     if (free.length === 0) return undefined;
     const costOf = ({ token }: Binding): number =>
-      this.health(token, now).verdictOn(request.operation)?.ms ?? this.#ranking.serviceMs(token, now);
+      this.health(token, now).verdictMs(request.operation, now) ?? this.#ranking.serviceMs(token, now);
     const [fastest] = this.#keys.regions.nearest(free).toSorted((a, b) => costOf(a) - costOf(b));
-    return fastest && this.#take(fastest, request.operation, now);
+    return fastest && this.#take(fastest, request, now, now);
   }
 
   /** False if `spare` would certainly find nothing. Under load that is the usual answer, and this is far cheaper. */
@@ -278,16 +222,33 @@ export class TokenPool {
     return known.length === 0 ? undefined : Math.min(...known);
   }
 
+  /** Returns how long the operation takes at present on the fastest token, as far as that is known. */
+  presentMs(operation: KeyOperation | undefined): number {
+    const now = performance.now();
+    const serving = this.#keys.tokens.filter(isServing);
+    return Math.min(...serving.map((token) => this.health(token, now).presentMs(operation, now)));
+  }
+
   /** Reserves a slot for one more call on a token that has just served the request, even if the token is full. */
-  again(token: TokenAdapter, operation: KeyOperation): Binding | undefined {
+  again(
+    token: TokenAdapter,
+    subject: string,
+    operation: KeyOperation,
+    context: OperationContext,
+  ): Binding | undefined {
     const binding = this.fitness.bindingOn(token, operation.version);
-    return binding && this.#take(binding, operation, performance.now());
+    const now = performance.now();
+    return binding && this.#take(binding, { subject, operation, context }, now, now);
   }
 
   /** The fastest token may never have a free session, because it gets work first. A second attempt may then follow that work. */
   #spareOthers(request: SpareRequest, now: number): readonly Binding[] {
-    const free = this.#others(request, (token) => this.#inFlight(token) < token.capacity, now);
-    if (free.length > 0 || request.needsPeer || this.#waiting > SHORT_QUEUE) return free;
+    // Beyond a token's limit, it would take the place of a request that waits.
+    const isFree = (token: TokenAdapter): boolean =>
+      this.#ranking.hasRoom(token, token.capacity, now) ||
+      (this.#queues.size === 0 && this.#ranking.answersBeyondLimit(token, request, now));
+    const free = this.#others(request, isFree, now);
+    if (free.length > 0 || request.needsPeer || this.#queues.size > SHORT_QUEUE) return free;
     return this.#others(request, (token) => this.#ranking.answersAfterBacklog(token, request, now), now);
   }
 
@@ -297,6 +258,7 @@ export class TokenPool {
     return this.#bound(version).filter(({ token }) => {
       if (token === beside || !hasRoom(token) || this.#isOccupied(token, now)) return false;
       if (request.accepts?.(token) === false) return false;
+      if (!needsPeer && this.#ranking.mayBeJammed(token, now)) return false;
       if (!this.#isEligible(token, request, now)) return false;
       if (this.fitness.within(timeMs, token, undefined, operation, now) !== FITNESS.fit) return false;
       return !needsPeer || this.#isPeer(token, request, now);
@@ -330,10 +292,34 @@ export class TokenPool {
       const health = this.health(token, now);
       health.ended(binding.inFlight, verdictOf(error), now, error, this.isWorkWaiting);
       // The round trip is longer on a busy host. The token then finishes all that it has while work waits here.
-      const hasRunDry = error === undefined && token.inFlight === 0 && this.#waiting > 0;
+      const hasRunDry = error === undefined && token.inFlight === 0 && this.#queues.size > 0;
       health.adjustHeadroom(hasRunDry, token.capacity * (PIPELINING - 1));
+      health.calls.pending.release(binding.work);
     }
     this.pump();
+  }
+
+  /** Times one call in the binding's slot. See `OperationContext.sent`. */
+  sent(binding: Binding): (isCompleted: boolean) => void {
+    if (!isSlot(binding)) return () => undefined;
+    const { token, health, work } = binding;
+    const end = health.calls.begin(token, work, binding);
+    return (isCompleted) => {
+      const now = performance.now();
+      const call = end(isCompleted, now);
+      if (call !== undefined) this.#charge(binding, call, now);
+      if (!work.isReleased) return;
+      // Its caller has left.
+      const isLast = call !== undefined && isCompleted && work.calls === 0;
+      if (isLast) health.completedLate(binding.inFlight, now, this.isWorkWaiting);
+      this.pump();
+    };
+  }
+
+  /** A call that has failed is charged too, or bad input would be free. */
+  #charge({ token, work }: Slot, call: TimedCall, now: number): void {
+    if (this.isWorkWaiting) this.accounts.charge(work.subject, call, this.#ranking.sessions(token, now), now);
+    else this.accounts.clear();
   }
 
   /** Rejects all queued and future operations. */
@@ -352,126 +338,28 @@ export class TokenPool {
 
   /** Serves queued operations. Call it whenever a token's state changes. */
   pump(): void {
-    if (this.#waiting === 0) return;
-    while (this.#serveNext());
-    this.#tidy();
+    this.#queues.pump();
   }
 
-  /** Serves the queue with the least service per workload, so that keys on few tokens are not starved. */
-  #serveNext(): boolean {
-    const queues =
-      this.#queues.size === 1
-        ? this.#queues.values()
-        : [...this.#queues.values()].sort((a, b) => a.given - b.given);
-    for (const queue of queues) {
-      const { flows } = queue.items;
-      if (queue.items.take((waiting) => this.#serve(waiting, queue, flows))) return true;
-    }
-    return false;
-  }
-
-  /** Returns true if `waiting` got a token or now waits for a self-test, and `dropped` if it was rejected. */
-  #serve(waiting: Waiting, queue: Queue, flows: number): boolean | 'dropped' {
-    const outcome = this.#rejectIfExpired(waiting) ? 'dropped' : this.#dispatch(waiting, queue, flows);
-    if (outcome !== false) this.#waiting--;
-    if (outcome !== true) return outcome;
-    this.#given = Math.max(this.#given, queue.given);
-    queue.given += 1 / flows;
-    return true;
-  }
-
-  #dispatch(waiting: Waiting, queue: Queue, flows: number): boolean | 'dropped' {
-    const { request } = waiting;
-    const now = performance.now();
-    let binding: Binding | undefined;
-    try {
-      const candidates = this.#candidates(request, now);
-      if (candidates instanceof Promise) {
-        waiting.resolve(this.#chooseAfter(candidates, request));
-        return true;
-      }
-      const needMs = this.#ranking.leastMs(
-        candidates,
-        request.operation,
-        waiting.deadline - waiting.queuedAt,
-        now,
-      );
-      if (queue.late.isTooLate(waiting, needMs, now)) throw tooLate(queue, waiting, needMs, now);
-      // A quiet workload's turn comes soon, so another's backlog neither sends it to a slower token nor refuses it.
-      const own = queue.items.lengthOf(request.subject);
-      const backlog = Math.min(queue.items.size, own * flows);
-      const isQuiet = own === 1 && backlog < queue.items.size;
-      binding = this.#ranking.best(candidates, request, backlog - 1, waiting.queuedAt, now);
-      if (binding !== undefined && !isQuiet) this.#requireMargin(binding.token, waiting, queue, now);
-    } catch (error) {
-      waiting.reject(
-        error instanceof Failure ? error : new Failure('INTERNAL', 'internal error', { cause: error }),
-      );
-      return 'dropped';
-    }
-    if (binding === undefined) return false;
-    queue.served++;
-    if (now - queue.since > RATE_WINDOW_MS) {
-      queue.served /= 2;
-      queue.since = (queue.since + now) / 2;
-    }
-    waiting.resolve(this.#take(binding, request.operation, now));
-    return true;
-  }
-
-  /** Under overload, a request that just fits the fastest token may not fit this one. @throws Failure BUSY */
-  #requireMargin(token: TokenAdapter, waiting: Waiting, queue: Queue, now: number): void {
-    if (!queue.late.isOverloaded(now)) return;
-    const timeMs = waiting.deadline - waiting.queuedAt;
-    const answerMs = this.#ranking.answerMs(token, waiting.request.operation, timeMs, now);
-    if (answerMs > 0 && lacksMargin(waiting, answerMs, now)) throw tooLate(queue, waiting, answerMs, now);
-  }
-
-  /** Returns a lower bound, in milliseconds, on the wait of an operation that `subject` queues now. */
-  #leastWaitMs(queue: Queue, subject: string, candidates: readonly Binding[], now: number): number {
-    let fastest = 0;
-    for (const { token } of candidates) {
-      const ms = this.health(token, now).recent.overallMs(now);
-      if (ms === undefined) return 0;
-      fastest += token.capacity / Math.max(ms, Number.MIN_VALUE);
-    }
-    return queue.items.ahead(subject) / Math.max(fastest, queue.served / Math.max(1, now - queue.since));
-  }
-
-  #rejectIfExpired(waiting: Waiting): boolean {
-    const { context } = waiting.request;
-    if (waiting.isOver) return true;
-    if (context.signal?.aborted === true) waiting.reject(new Failure('CANCELLED', 'the caller went away'));
-    else if (context.deadline <= performance.now())
-      waiting.reject(new Failure('DEADLINE_EXCEEDED', 'the deadline passed while waiting for a token'));
-    else return false;
-    waiting.isOver = true;
-    return true;
-  }
-
-  #sweepAll(): void {
-    for (const queue of this.#queues.values()) {
-      const before = queue.items.size;
-      queue.items.sweep((waiting) => this.#rejectIfExpired(waiting));
-      this.#waiting -= before - queue.items.size;
-    }
-    this.pump();
-    this.#tidy();
-  }
-
-  #tidy(): void {
-    if (this.#waiting > 0) return;
-    this.#queues.clear();
-    this.#given = 0;
-    clearInterval(this.#sweep);
-    this.#sweep = undefined;
-  }
-
-  #take({ token, object, permitted }: Binding, operation: KeyOperation | undefined, now: number): Slot {
+  #take(
+    { token, object, permitted }: Binding,
+    { subject, operation, context }: Pick<TokenRequest, 'subject' | 'operation' | 'context'>,
+    queuedAt: number,
+    now: number,
+  ): Slot {
+    if (this.#queues.size === 0 && now - this.#takenAt > IDLE_MS) this.#forgetLimits(now);
+    this.#takenAt = now;
     const before = this.#inFlight(token);
     this.#taken.set(token, (this.#taken.get(token) ?? 0) + 1);
-    const inFlight = this.health(token, now).given(now, before, token.capacity, operation);
-    return { token, object, permitted, inFlight };
+    const health = this.health(token, now);
+    const inFlight = health.given(now, before, token.capacity, operation);
+    const work = health.calls.pending.reserve(subject, operation?.version.id, now);
+    const { deadline } = context;
+    return { token, object, permitted, inFlight, work, health, deadline, timeMs: deadline - queuedAt };
+  }
+
+  #forgetLimits(now: number): void {
+    for (const [token, { calls }] of this.#health) if (this.#inFlight(token) === 0) calls.limit.expire(now);
   }
 
   /** Includes operations that the worker is still running after their callers gave up. */
@@ -583,11 +471,4 @@ export class TokenPool {
 
 function isSlot(binding: Binding): binding is Slot {
   return 'inFlight' in binding;
-}
-
-function tooLate({ late }: Queue, request: QueuedRequest, needMs: number, now: number): Failure {
-  late.noteRefusal(request, needMs, now);
-  return new Failure('BUSY', 'so much work waits for the token that the deadline cannot be met', {
-    because: 'token-overloaded',
-  });
 }

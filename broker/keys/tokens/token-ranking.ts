@@ -4,6 +4,7 @@ import type { OperationContext, TokenAdapter } from '../../../hsm-adapters/adapt
 import type { KeyOperation } from '../key-self-test.ts';
 import type { Binding } from '../token-keys.ts';
 import type { TokenHealth } from './token-health.ts';
+import { slowAboveMs } from './usual-times.ts';
 
 interface RankedRequest {
   readonly context: Pick<OperationContext, 'deadline'>;
@@ -29,6 +30,9 @@ const MEASURING_MARGIN = 4;
 const TRIAL_WAIT_MARGIN = 3;
 /** Covers a second call that checks the result. */
 const BACKLOG_MARGIN = 2;
+/** A data key needs random bytes, an encryption and its check. */
+const MAX_CALLS = 3;
+const JAMMED_CALLS = 3;
 
 export class TokenRanking {
   readonly #healthOf: (token: TokenAdapter, now: number) => TokenHealth;
@@ -67,13 +71,38 @@ export class TokenRanking {
       const known = this.#operationMs(token, operation, now);
       const isEqual = known <= fastest * EQUAL_LATENCY_FACTOR;
       if (!isEqual && this.#isMeasuredBy(request, token, known, now)) return candidate;
-      const hasCapacity = this.#inFlight(token) < this.#depth(token, operation, now);
-      const cost = this.#cost(token, isEqual ? fastest : known, hasCapacity ? 0 : waiting);
+      const hasCapacity = this.hasRoom(token, this.#depth(token, operation, now), now);
+      const cost = this.#cost(token, isEqual ? fastest : known, hasCapacity ? 0 : waiting, now);
       if (cost >= leastCost) continue;
       best = hasCapacity ? candidate : undefined;
       leastCost = cost;
     }
     return best ?? this.#insteadOfWaiting(candidates, request, { queuedAt, queueMs: leastCost }, now);
+  }
+
+  /** True if the token has fewer than `depth` operations, and its limit allows one more. */
+  hasRoom(token: TokenAdapter, depth: number, now: number): boolean {
+    return this.#inFlight(token) < depth && this.#healthOf(token, now).calls.hasRoom(token.capacity, now);
+  }
+
+  /** True if the token has a free session, and would answer in time even if its device ran one call after another. */
+  answersBeyondLimit(token: TokenAdapter, { context }: RankedRequest, now: number): boolean {
+    const inFlight = this.#inFlight(token);
+    if (inFlight >= token.capacity) return false;
+    const { longMs } = this.#healthOf(token, now).calls.limit;
+    return now + BACKLOG_MARGIN * (inFlight + 1) * longMs < context.deadline;
+  }
+
+  /** True if several calls may be waiting for each other in the device, so that a second attempt would only join them. */
+  mayBeJammed(token: TokenAdapter, now: number): boolean {
+    if (this.#inFlight(token) < JAMMED_CALLS) return false;
+    const health = this.#healthOf(token, now);
+    return Math.max(health.calls.lastMs, health.silenceMs(now)) > slowAboveMs(health.usual.longestMs ?? 0);
+  }
+
+  /** Returns the number of operations that the token is given at once, without those in its worker's queue. */
+  sessions(token: TokenAdapter, now: number): number {
+    return Math.min(token.capacity, this.#healthOf(token, now).calls.limit.value);
   }
 
   /** Estimates one operation on one session, from the token's recent work and its present silence. */
@@ -83,12 +112,12 @@ export class TokenRanking {
 
   /** True if the token's worker takes one more operation, and would answer it in time after those that it has. */
   answersAfterBacklog(token: TokenAdapter, { operation, context }: RankedRequest, now: number): boolean {
-    if (this.#inFlight(token) >= token.capacity * PIPELINING) return false;
+    if (!this.hasRoom(token, token.capacity * PIPELINING, now)) return false;
     const health = this.#healthOf(token, now);
     if (health.verdictOn(operation) !== undefined) return false;
     const serviceMs = this.serviceMs(token, now);
     const hasStalled = serviceMs > EQUAL_LATENCY_FACTOR * health.serviceMs(now, false);
-    return !hasStalled && now + BACKLOG_MARGIN * this.#cost(token, serviceMs, 0) < context.deadline;
+    return !hasStalled && now + BACKLOG_MARGIN * this.#cost(token, serviceMs, 0, now) < context.deadline;
   }
 
   /**
@@ -112,6 +141,17 @@ export class TokenRanking {
     return leastUnknown > least * EQUAL_LATENCY_FACTOR ? least : 0;
   }
 
+  /** Returns the operations that the candidates complete in a millisecond, if each has an estimate. */
+  throughput(candidates: readonly Binding[], now: number): number | undefined {
+    let total = 0;
+    for (const { token } of candidates) {
+      const ms = this.#healthOf(token, now).recent.overallMs(now);
+      if (ms === undefined) return undefined;
+      total += this.sessions(token, now) / Math.max(ms, Number.MIN_VALUE);
+    }
+    return total;
+  }
+
   /** Like `leastMs` for one token, plus the wait in its worker's queue. */
   answerMs(token: TokenAdapter, operation: KeyOperation | undefined, timeMs: number, now: number): number {
     const ms = this.#recentMs(token, operation, timeMs, now);
@@ -129,11 +169,14 @@ export class TokenRanking {
   ): number | undefined {
     const health = this.#healthOf(token, now);
     const ownMs = health.recent.ownMs(operation, now);
-    if (ownMs !== undefined) return ownMs;
+    const crowdedMs = health.calls.crowdedMs(now);
+    // The estimate may still include a queue that a limit has ended.
+    if (ownMs !== undefined) return Math.min(ownMs, MAX_CALLS * (crowdedMs ?? ownMs));
     const verdict = health.verdictOn(operation);
-    if (verdict !== undefined) return verdict.isOutdated ? undefined : verdict.ms;
+    if (verdict !== undefined) return verdict.isOutdated ? crowdedMs : health.verdictMs(operation, now);
     const { recent, usual } = health;
-    const ms = recent.kindMs(operation, now) ?? recent.testedMs(operation, usual.of(operation), now);
+    const ms =
+      recent.kindMs(operation, now) ?? crowdedMs ?? recent.testedMs(operation, usual.of(operation), now);
     // Other keys' times must leave a request the chance to show its own.
     return ms === undefined ? undefined : Math.min(ms, timeMs / 2);
   }
@@ -161,11 +204,11 @@ export class TokenRanking {
   }
 
   #operationMs(token: TokenAdapter, operation: KeyOperation | undefined, now: number): number {
-    return this.#healthOf(token, now).verdictOn(operation)?.ms ?? this.serviceMs(token, now);
+    return this.#healthOf(token, now).verdictMs(operation, now) ?? this.serviceMs(token, now);
   }
 
-  #cost(token: TokenAdapter, serviceMs: number, waiting: number): number {
-    const rounds = 1 + (this.#inFlight(token) + waiting) / token.capacity;
+  #cost(token: TokenAdapter, serviceMs: number, waiting: number, now: number): number {
+    const rounds = 1 + (this.#inFlight(token) + waiting) / this.sessions(token, now);
     const factor = token.state === 'degraded' ? DEGRADED_FACTOR : 1;
     return serviceMs * factor * rounds + (token.isGeneratingKey ? OCCUPIED_MS : 0);
   }
@@ -183,7 +226,7 @@ export class TokenRanking {
     if (!isAtRisk(queuedAt, context.deadline, queueMs, now)) return undefined;
     return candidates.find(({ token }) => {
       const health = this.#healthOf(token, now);
-      if (token.isGeneratingKey || this.#inFlight(token) >= token.capacity) return false;
+      if (token.isGeneratingKey || !this.hasRoom(token, token.capacity, now)) return false;
       if (health.verdictOn(operation) !== undefined) return false;
       return now + (health.usual.of(operation) ?? 0) < context.deadline;
     });

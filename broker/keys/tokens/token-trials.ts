@@ -3,6 +3,8 @@
 import type { TokenAdapter } from '../../../hsm-adapters/adapter.ts';
 import { SerialWork } from '../../common/serial-work.ts';
 import type { KeyOperation } from '../key-self-test.ts';
+import type { Floods } from './sharing/floods.ts';
+import type { TokenHealth } from './token-health.ts';
 import { operationName } from './token-marks.ts';
 import { Trial } from './trial.ts';
 import type { TrialSources } from './trial-timing.ts';
@@ -15,6 +17,9 @@ export const MAX_PAUSE_MS = 8000;
 /** A slow operation's trial keeps a session from the healthy keys, so its pause is this many times as long, up to a limit. */
 const PAUSE_PER_SLOW_MS = 15;
 export const MAX_SLOW_PAUSE_MS = 30_000;
+/** On a crowded token, each test takes the place of a request. So the pause is this many times the last trial, up to a limit. */
+const PAUSE_PER_CROWDED_MS = 30;
+const MAX_CROWDED_PAUSE_MS = 300_000;
 const MAX_DOUBTS_PER_TOKEN = 256;
 
 interface Doubt {
@@ -32,15 +37,19 @@ class Schedule {
   timer: NodeJS.Timeout | undefined;
   isRunning = false;
   endedAt = Number.NEGATIVE_INFINITY;
+  /** The duration of the last trial. */
+  tookMs = 0;
 }
 
 /** Invariant: only a trial declares a token or an operation slow, ends that, or closes a circuit. */
 export class TokenTrials {
   readonly #sources: TrialSources;
+  readonly #floods: Floods;
   readonly #schedules = new WeakMap<TokenAdapter, Schedule>();
   readonly #idling = new SerialWork();
 
-  constructor(sources: TrialSources) {
+  constructor(sources: TrialSources, floods: Floods) {
+    this.#floods = floods;
     this.#sources = sources;
   }
 
@@ -84,19 +93,32 @@ export class TokenTrials {
   async #run(token: TokenAdapter, schedule: Schedule, doubt: Doubt): Promise<void> {
     const { keys, marks, healthOf, changed } = this.#sources;
     if (marks.isClosed || !keys.tokens.includes(token)) return;
-    const opensForMs = healthOf(token).opensForMs(performance.now());
-    if (opensForMs > 0) {
-      schedule.timer = setTimeout(() => void this.#run(token, schedule, doubt), opensForMs).unref();
+    const began = performance.now();
+    const waitMs = this.#waitMs(healthOf(token), schedule, doubt, began);
+    if (waitMs > 0) {
+      schedule.timer = setTimeout(() => void this.#run(token, schedule, doubt), waitMs).unref();
       return;
     }
     schedule.isRunning = true;
     const isTestable = await new Trial(this.#sources, token, this.#idling).run(doubt.operation);
     schedule.isRunning = false;
     schedule.endedAt = performance.now();
+    schedule.tookMs = schedule.endedAt - began;
     doubt.endedAt = schedule.endedAt;
     doubt.dueAt = undefined;
     this.#scheduleNext(token, schedule, doubt, isTestable);
     changed();
+  }
+
+  /** Returns how long a trial that is due must still wait. */
+  #waitMs(health: TokenHealth, { endedAt, tookMs }: Schedule, { operation }: Doubt, now: number): number {
+    if (health.circuit(now) !== 'closed') return health.opensForMs(now);
+    if (health.mayHaveRecovered(operation, now)) return 0;
+    const { calls } = health;
+    const isFlooded = this.#floods.isActive(now) && calls.limit.hasLongCalls(now);
+    if (!isFlooded && calls.crowdedMs(now) === undefined) return 0;
+    const pauseMs = Math.min(MAX_CROWDED_PAUSE_MS, PAUSE_PER_CROWDED_MS * tookMs);
+    return now < endedAt + pauseMs ? MIN_PAUSE_MS : 0;
   }
 
   #scheduleNext(token: TokenAdapter, schedule: Schedule, doubt: Doubt, isTestable: boolean): void {

@@ -95,7 +95,10 @@ export class Trial {
       const others = await this.#startWhenIdle(first, undefined, () => timing.measureOtherWork(operation));
       if (others === undefined) return;
       if (others.isSlow) {
-        this.#health.foundSlow(Math.max(first.ms, others.ms));
+        // A token with a limit has queued calls, so the first test has waited for them.
+        this.#health.foundSlow(
+          this.#health.calls.limit.isLowered ? others.ms : Math.max(first.ms, others.ms),
+        );
         this.#health.isProbeFast = ignoresProbe;
         return;
       }

@@ -31,6 +31,10 @@ export class UsualTimes {
     return this.#byKind.size === 0 ? undefined : Math.max(...this.#byKind.values());
   }
 
+  isUsual(operation: KeyOperation | undefined, ms: number): boolean {
+    return ms <= slowAboveMs(this.of(operation) ?? ms);
+  }
+
   /** Ignores a response that is too slow, or a lasting fault would become usual. Returns false for such a one. */
   add(operation: KeyOperation | undefined, ms: number): boolean {
     const kind = kindOf(operation);

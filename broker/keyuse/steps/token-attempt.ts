@@ -200,7 +200,7 @@ export class TokenAttempt<T> {
 
   /** Reserves a slot on a token that has already answered this use, unless it may no longer serve. */
   slotOn(token: TokenAdapter): Binding | undefined {
-    return this.operation && this.#parts.pool.again(token, this.operation);
+    return this.operation && this.#parts.pool.again(token, this.#use.subject, this.operation, this.call);
   }
 
   /**
@@ -309,6 +309,7 @@ export class TokenAttempt<T> {
       (contentSha256) => this.#reserve(token, contentSha256),
       this.#use.permitted.version !== undefined,
       () => this.#decryptsCanary(binding),
+      () => this.#parts.pool.sent(binding),
     );
     return this.#guarded;
   }

@@ -26,8 +26,8 @@ export function inputOf(method: Method, args: readonly unknown[]): { object?: nu
 
 export class TimedDevice {
   ms: (call: TokenCall, bytes: number) => number = () => NEAR_MS;
-  /** True if the device runs one command at a time, whatever the number of sessions. */
-  isSerial = false;
+  /** The most commands that the device runs at a time, whatever the number of sessions. */
+  width = Number.POSITIVE_INFINITY;
   /** Gets each call that the worker accepts, and may return a function to call when it ends there. */
   accepted?: (object: number | undefined, isOwn: boolean) => (end: CallEnd) => void;
   /** The calls that the device has run. */
@@ -38,8 +38,9 @@ export class TimedDevice {
   readonly #aborts = new Map<() => void, number | undefined>();
   /** The releases that wait for the pending calls of their object. */
   readonly #releases = new Map<number | undefined, () => void>();
+  /** When each command in the device ends. */
+  readonly #ends: number[] = [];
   #running = 0;
-  #freeAt = 0;
 
   constructor(token: FakeToken) {
     this.#token = token;
@@ -64,14 +65,14 @@ export class TimedDevice {
   endWorker(): void {
     this.#queue.length = 0;
     this.#running = 0;
-    this.#freeAt = 0;
+    this.#ends.length = 0;
     for (const abort of [...this.#aborts.keys()]) abort();
   }
 
   /** Like a worker, it drops a call that expires in its queue, and finishes one that has begun. */
   #call(
     run: () => Promise<unknown>,
-    { deadline, isOwn, trace }: OperationContext,
+    { deadline, isOwn, trace, sent }: OperationContext,
     { object, bytes }: ReturnType<typeof inputOf>,
   ): Promise<unknown> {
     if (!isServing(this.#token)) return Promise.reject(unreachable('no'));
@@ -81,7 +82,10 @@ export class TimedDevice {
     const end = (how: CallEnd): void => {
       clearTimeout(timer);
       clearTimeout(finish);
-      if (this.#aborts.delete(abort)) ended?.(how);
+      if (this.#aborts.delete(abort)) {
+        ended?.(how);
+        watched?.(how === 'done');
+      }
       this.#releaseIfUnused(object);
     };
     const abort = (): void => {
@@ -99,14 +103,14 @@ export class TimedDevice {
       });
       const call = this.#token.calls.at(-1)!;
       this.ran.push({ ...call, isOwn: isOwn === true });
-      this.#freeAt = Math.max(began, this.isSerial ? this.#freeAt : 0) + this.ms(call, bytes);
+      const endsAt = this.schedule(this.ms(call, bytes));
       finish = setTimeout(() => {
+        this.#running--;
+        this.#next();
         end(isDone ? 'done' : 'lost');
         if (isDone) trace?.called(began, performance.now());
         answer.then(resolve, reject);
-        this.#running--;
-        this.#next();
-      }, this.#freeAt - began);
+      }, endsAt - began);
     };
     const timer = setTimeout(() => {
       const place = this.#queue.indexOf(start);
@@ -116,8 +120,20 @@ export class TimedDevice {
     }, deadline - performance.now());
     this.#aborts.set(abort, object);
     this.#queue.push(start);
+    const watched = sent?.();
     this.#next();
     return promise;
+  }
+
+  /** The device starts commands in their order of arrival. Returns when this one ends. */
+  schedule(ms: number): number {
+    const now = performance.now();
+    const ends = this.#ends;
+    ends.sort((a, b) => b - a);
+    ends.length = ends.findLastIndex((at) => at > now) + 1;
+    const endsAt = (ends[this.width - 1] ?? now) + ms;
+    ends.push(endsAt);
+    return endsAt;
   }
 
   #releaseIfUnused(object: number | undefined): void {
