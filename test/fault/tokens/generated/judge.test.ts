@@ -2,8 +2,10 @@
 
 import { expect, it } from 'vitest';
 import { judge } from './judge.ts';
+import { judgeCapacity } from './judge-capacity.ts';
 import type { History } from './play.ts';
 import { LOAD_MS, type Scenario, type Trouble, type Workload } from './scenario.ts';
+import { Verdicts } from './verdicts.ts';
 
 const key = 'app/box';
 const ALWAYS = { from: 0, until: LOAD_MS };
@@ -22,6 +24,25 @@ const answered = (outcome: string, from = 5000, ms = 20) => ({
   answers: [{ workload, outcome, from, until: from + ms }],
 });
 const alarmed = (id: string, summary = '') => ({ alarms: [{ at: 5000, id, about: ['a'], summary }] });
+
+it('rejects a crowded history in which callers get too little, or a quiet workload loses requests', () => {
+  const crowding = { from: 0, until: LOAD_MS, width: 1, callMs: 100, costly: undefined };
+  const rulesIf = (rate: number, isServed: (index: number) => boolean) => {
+    const sender = { ...workload, operation: 'sign', rate } as const;
+    const answers = Array.from({ length: 60 * rate }, (_, index) => {
+      const from = (1000 * index) / rate;
+      return { workload: sender, outcome: isServed(index) ? 'right' : 'BUSY', from, until: from + 100 };
+    });
+    const tokens = [{ name: 'a', sessions: 4, ms: 10 }];
+    const verdicts = new Verdicts();
+    judgeCapacity({ tokens, workloads: [sender], crowding }, { answers }, verdicts);
+    return verdicts.violations.map(({ rule }) => rule);
+  };
+  expect(rulesIf(20, (index) => index % 2 === 0)).toEqual([]);
+  expect(rulesIf(20, (index) => index % 3 === 0)).toEqual(['capacity']);
+  expect(rulesIf(4, (index) => index % 100 !== 0)).toEqual([]);
+  expect(rulesIf(4, (index) => index % 50 !== 0)).toEqual(['fair']);
+});
 
 function broken(seen: Partial<History>, ...troubles: (Partial<Trouble> & Pick<Trouble, 'kind'>)[]): string[] {
   const scenario: Scenario = {

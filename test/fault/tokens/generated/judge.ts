@@ -1,5 +1,6 @@
 /** Judges a history by the scenario's troubles and the answers, without the broker's estimates or counters. */
 
+import { judgeCapacity } from './judge-capacity.ts';
 import { judgeFailures } from './judge-failures.ts';
 import { judgeFindings } from './judge-findings.ts';
 import { judgeResults } from './judge-results.ts';
@@ -10,7 +11,8 @@ import { Verdicts } from './verdicts.ts';
 
 export function judge(scenario: Scenario, history: History): Verdicts {
   const verdicts = new Verdicts();
-  judgeFailures(scenario, history, verdicts);
+  if (scenario.crowding === undefined) judgeFailures(scenario, history, verdicts);
+  else judgeCapacity(scenario, history, verdicts);
   judgeResults(scenario, history, verdicts);
   judgeTokens(scenario, history, verdicts);
   judgeFindings(history, verdicts);

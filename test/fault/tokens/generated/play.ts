@@ -18,6 +18,8 @@ import { TroubledDevice } from './troubled-device.ts';
 
 /** Long enough for every retest after the last trouble. */
 const CALM_MS = 75_000;
+/** Long enough for the last answers. A crowded scenario ends with its trouble. */
+const CROWDED_CALM_MS = 6000;
 const WATCH_MS = 250;
 const ALGORITHMS = { sign: 'Ed25519', aes: 'A256GCM', mac: 'HS256' };
 const POLICY = `
@@ -115,7 +117,7 @@ class Play {
     const stopTimers = this.#startTimers();
     for (const [index, workload] of this.#scenario.workloads.entries()) this.#schedule(workload, index);
     for (const bypass of this.#scenario.bypasses) setTimeout(() => this.#plant(bypass), bypass.at);
-    await vi.advanceTimersByTimeAsync(LOAD_MS + CALM_MS);
+    await vi.advanceTimersByTimeAsync(LOAD_MS + (this.#scenario.crowding ? CROWDED_CALM_MS : CALM_MS));
     stopTimers();
     while (fixture.tokens.some(({ inFlight }) => inFlight > 0)) await vi.advanceTimersByTimeAsync(5);
     this.#history.findings.push(...(await reconciliation.finish(this.#devices.map(({ uses }) => uses))));

@@ -1,6 +1,7 @@
 /** Draws tokens, keys, workloads, troubles and bypasses from a seed. Times are milliseconds since the load began. */
 
 import { randomFrom } from '../../../fakes/runner/seed.ts';
+import type { Crowding } from './crowded-scenario.ts';
 
 export const LOAD_MS = 60_000;
 export const LARGE_BYTES = 6000;
@@ -20,7 +21,7 @@ export const CALLS = {
 } as const satisfies Record<string, readonly DeviceCall[]>;
 export type Operation = keyof typeof CALLS;
 
-const OPERATIONS: Record<KeyKind, readonly Operation[]> = {
+export const OPERATIONS: Record<KeyKind, readonly Operation[]> = {
   sign: ['sign'],
   aes: ['encrypt', 'encrypt', 'data-key', 'decrypt', 're-encrypt'],
   mac: ['mac', 'verify-mac'],
@@ -79,6 +80,8 @@ export interface Trouble extends Span {
   readonly ms: number;
   /** It hits one call in so many. */
   readonly oneIn: number;
+  /** How many commands a `serial` device runs at a time. One by default. */
+  readonly width?: number;
 }
 
 /** `around-the-broker` uses the device directly. `no-entry` goes through the worker, without an audit entry. */
@@ -96,13 +99,15 @@ export interface Scenario {
   readonly workloads: readonly Workload[];
   readonly troubles: readonly Trouble[];
   readonly bypasses: readonly Bypass[];
+  /** Set if all tokens have the same troubles. */
+  readonly crowding?: Crowding;
 }
 
 /** These bound the processor time of a seed. */
 const MAX_RATE = 60;
 const MAX_FLOOD_RATE = 300;
 
-class Dice {
+export class Dice {
   readonly next: () => number;
 
   constructor(seed: number) {

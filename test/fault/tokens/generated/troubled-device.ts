@@ -11,7 +11,7 @@ import { type TokenMeter, WorkerMeter } from '../../../../hsm-adapters/superviso
 import type { FakeToken, TokenFault } from '../../../fakes/tokens/fake-token.ts';
 import { type CallEnd, inputOf, type Method, TimedDevice } from '../../../fakes/tokens/timed-device.ts';
 import { ERRORS, type Token, type Trouble } from './scenario.ts';
-import { type Asked, covers, delayMs, HANG_LIMIT_MS, isAmong } from './troubles.ts';
+import { type Asked, covers, delayMs, HANG_LIMIT_MS, isAmong, widthOf } from './troubles.ts';
 
 const RESTART_MS = 500;
 
@@ -73,7 +73,7 @@ export class TroubledDevice {
   #duration(asked: Asked, usualMs: number): number {
     const { now, random } = this.#around;
     const hits = this.#hits(asked, () => true);
-    this.#timed.isSerial = hits.some(({ kind }) => kind === 'serial');
+    this.#timed.width = widthOf(hits);
     const ms = Math.max(Math.round(usualMs * (1 - random() / 5)), ...hits.map((hit) => delayMs(hit, now())));
     if (ms > HANG_LIMIT_MS) this.#replaceWorkerAtHangLimit();
     return ms;

@@ -26,6 +26,11 @@ export function covers(trouble: Trouble, { call, key, bytes }: Asked): boolean {
   return trouble.kind !== 'large-inputs-slow' || bytes >= LARGE_BYTES;
 }
 
+/** Returns the most commands that a device with these troubles runs at a time. */
+export function widthOf(troubles: readonly Trouble[]): number {
+  return Math.min(...troubles.filter(({ kind }) => kind === 'serial').map(({ width = 1 }) => width));
+}
+
 /** Returns how long a call takes that the trouble hits at `now`, or 0 if it delays nothing. */
 export function delayMs(trouble: Trouble, now: number): number {
   const { kind, from, until, ms } = trouble;

@@ -16,7 +16,7 @@ export const EXCUSES = {
 } as const;
 export type Excuse = keyof typeof EXCUSES;
 
-export type Rule = 'served' | 'right' | 'not-slow' | 'not-quarantined' | 'reconciled';
+export type Rule = 'served' | 'capacity' | 'fair' | 'right' | 'not-slow' | 'not-quarantined' | 'reconciled';
 
 export class Verdicts {
   readonly violations: { readonly rule: Rule; readonly text: string }[] = [];
