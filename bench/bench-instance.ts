@@ -1,8 +1,8 @@
 import { appendFile, readFile } from 'node:fs/promises';
 import { join } from 'node:path';
+import { parse } from 'yaml';
 import type { ConnectOptions } from '../broker/client/client.ts';
 import { connectControl } from '../broker/client/control-client.ts';
-import { loadPolicy } from '../policy/load/load.ts';
 import { type RunningInstance, startInstance } from '../test/fakes/instance/instance.ts';
 import type { FullPathAlgorithm } from './algorithms.ts';
 
@@ -77,9 +77,11 @@ export function connection(instance: RunningInstance, name: 'payments' | 'operat
 
 async function addRules(directory: string): Promise<void> {
   const file = join(directory, 'policy.yaml');
-  const before = loadPolicy(await readFile(file)).rules.length;
+  // This build may refuse the policy that another build has written.
+  const countRules = async (): Promise<number> => parse(await readFile(file, 'utf8')).rules.length;
+  const before = await countRules();
   await appendFile(file, benchRules());
-  const added = loadPolicy(await readFile(file)).rules.length - before;
+  const added = (await countRules()) - before;
   if (added !== OTHER_RULES + 1) throw new Error(`${added} rules were added, not ${OTHER_RULES + 1}`);
 }
 
