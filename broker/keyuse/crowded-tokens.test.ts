@@ -141,18 +141,30 @@ describe('the calls in a token', () => {
 });
 
 describe('a quiet workload with a cheap key', () => {
-  it.each([850, 50])('loses nothing beside a flood of a key that takes %i ms', async (ms) => {
+  /** The fixture's policy has one workload, so each key stands for one. */
+  function makeCostly(ms: number): void {
     const { pool } = world.fixture;
     const choose = pool.choose.bind(pool);
-    // The fixture's policy has one workload, so each key stands for one.
     vi.spyOn(pool, 'choose').mockImplementation((_, version, ...rest) =>
       choose(version.name, version, ...rest),
     );
     for (const device of [world.one, world.two])
       Object.assign(device, { width: 1, ms: world.only('app/rare', ms, 10) });
+  }
+
+  it.each([850, 50])('loses nothing beside a flood of a key that takes %i ms', async (ms) => {
+    makeCostly(ms);
     const flood = world.run({ key: 'app/rare', rate: 6000 / ms, seconds: 30, deadlineMs: 5000 });
     await new Promise((resolve) => setTimeout(resolve, 15_000));
     const [[failed]] = await Promise.all([world.run({ rate: 45, seconds: 15, deadlineMs: 5000 }), flood]);
+    expect(failed).toEqual([]);
+  });
+
+  it.each([7, 8, 9])('loses nothing when a flood of %i a second begins', async (rate) => {
+    makeCostly(850);
+    await world.run({ rate: 12, seconds: 4 });
+    const costly = { key: 'app/rare', rate, seconds: 12, deadlineMs: 5000 };
+    const [, failed] = await world.run(costly, { rate: 12, seconds: 12, deadlineMs: 5000 });
     expect(failed).toEqual([]);
   });
 });

@@ -88,9 +88,10 @@ export class RequestQueues {
     const first = queue.items.firstOf(subject);
     // The second half of a re-encryption must not wait behind later requests, or its first half was wasted.
     const isNext = first === undefined || isOlder(request, first.request);
-    const needMs = this.#needMs(request, candidates, now, now);
+    const isBystander = this.#isBystander(subject, now);
+    const needMs = this.#needMs(request, candidates, deadline - now, isBystander, now);
     // The queue's pace is that of the flood, whose calls may be far costlier.
-    const isWaitKnown = !isNext && needMs > 0 && !this.#isBystander(subject, now);
+    const isWaitKnown = !isNext && needMs > 0 && !isBystander;
     const waitMs = isWaitKnown ? this.#leastWaitMs(queue, subject, candidates, now) : 0;
     if (needMs > 0 && now + waitMs + needMs > deadline) {
       throw this.#tooLate(queue, { request, queuedAt: now, deadline }, needMs, now);
@@ -169,8 +170,8 @@ export class RequestQueues {
       waiting.resolve(this.#sources.chooseAfter(candidates, request));
       return true;
     }
-    const needMs = this.#needMs(request, candidates, queuedAt, now);
     const place = this.#placeOf(request.subject, now);
+    const needMs = this.#needMs(request, candidates, waiting.deadline - queuedAt, place === 'bystander', now);
     if (queue.late.isTooLate(waiting, needMs, now, place)) throw this.#tooLate(queue, waiting, needMs, now);
     // A quiet workload's turn comes soon, so another's backlog neither sends it to a slower token nor refuses it.
     const own = queue.items.lengthOf(request.subject);
@@ -196,12 +197,17 @@ export class RequestQueues {
   }
 
   /** Returns the time that the request needs on a token, or 0 if that is unknown. */
-  #needMs(request: TokenRequest, candidates: readonly Binding[], queuedAt: number, now: number): number {
+  #needMs(
+    request: TokenRequest,
+    candidates: readonly Binding[],
+    timeMs: number,
+    isBystander: boolean,
+    now: number,
+  ): number {
     const { ranking, accounts } = this.#sources;
-    const { subject, operation, context } = request;
-    const timeMs = context.deadline - queuedAt;
+    const { subject, operation } = request;
     const ms = ranking.leastMs(candidates, operation, timeMs, now);
-    if (this.#isBystander(subject, now)) {
+    if (isBystander) {
       const share = accounts.cheapness(subject) * BYSTANDER_SHARE;
       return Math.min(ms, share * timeMs);
     }

@@ -107,3 +107,22 @@ it("refuses a request that has waited for the tenant's sessions until it cannot 
   pool.release(first);
   expect(await late).toMatchObject({ reason: 'BUSY', metadata: { cause: 'tenant-quota' } });
 });
+
+it("shares a tenant's sessions by time, so a costly workload gets fewer turns", async () => {
+  limits = { sessions: 1, rate: 1000 };
+  const served: string[] = [];
+  const use = async (name: string, ms: number): Promise<void> => {
+    const binding = await choose(own, callFor(60_000), `${API}/${name}`);
+    const ended = pool.sent(binding);
+    served.push(name);
+    vi.advanceTimersByTime(ms);
+    ended(true);
+    pool.release(binding);
+  };
+  const costly = Array.from({ length: 40 }, () => use('costly', 100));
+  const cheap = Array.from({ length: 200 }, () => use('cheap', 10));
+  await Promise.all([...costly, ...cheap]);
+  const turns = served.slice(60, 170).filter((name) => name === 'costly').length;
+  expect(turns).toBeGreaterThanOrEqual(9);
+  expect(turns).toBeLessThanOrEqual(11);
+});

@@ -294,12 +294,16 @@ export class TokenHealth {
     }
   }
 
-  /** Records a completion, and returns true if it is as slow as those before it. */
+  /** Records a completion, and returns true if it is unusually slow, like those before it. */
   #isLasting(operation: KeyOperation | undefined, ms: number, isUsual: boolean, now: number): boolean {
     const { calls } = this;
-    const run = this.#slowRuns.getOrInsertComputed(kindOf(operation), newSlowRun);
-    run.add(!isUsual, now);
     calls.completed(isUsual, now);
+    if (isUsual) {
+      if (this.#slowRuns.size > 0) this.#slowRuns.delete(kindOf(operation));
+      return false;
+    }
+    const run = this.#slowRuns.getOrInsertComputed(kindOf(operation), newSlowRun);
+    run.add(true, now);
     if (run.isLasting) return true;
     // An operation may consist of two calls.
     return calls.crowdedMs(now) !== undefined && ms <= 2 * calls.limit.stallMs;

@@ -98,6 +98,11 @@ export class CallLimit {
     if (this.#long.length > 0 && !this.hasLongCalls(now)) this.#reset();
   }
 
+  /** True if a call of this duration can teach nothing, as on every healthy token. */
+  ignores(ms: number): boolean {
+    return this.#long.length === 0 && ms <= MIN_SLOW_MS;
+  }
+
   /** Learns from a call that the device has completed. */
   add(sample: Sample, sessions: number): void {
     if (sample.isLate && sample.ms > MIN_SLOW_MS) {

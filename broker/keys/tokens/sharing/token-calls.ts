@@ -93,6 +93,7 @@ export class TokenCalls {
       const rounds = call.tests > 0 ? Math.ceil(call.occupancy / token.capacity) : 1;
       this.#lastMs = now - call.startedAt;
       if (this.#lastMs < SHORT_MS) this.#warySince = undefined;
+      if (limit.ignores(this.#lastMs)) return call;
       const beside = Math.min(call.occupancy, token.capacity) - Math.max(cheapCalls, call.leaving);
       const sample = {
         subject: work.subject,
