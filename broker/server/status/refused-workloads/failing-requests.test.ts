@@ -214,6 +214,16 @@ describe('slowed tokens', () => {
     expectOutage(b.run(40, USUAL));
   });
 
+  test.each([
+    ['a few requests', 0.5],
+    ['a flood', 200],
+  ])('are an outage beside %s for a key that they have never served fast', (_, rate) => {
+    const b = broker();
+    b.run(30, USUAL);
+    b.slow(850, 1);
+    expectOutage(b.run(40, USUAL, { who: 'other', key: 'new', rate }));
+  });
+
   test('are no outage for ten seconds in each minute', () => {
     const b = broker();
     for (let i = 0; i < 5; i++) {
@@ -258,6 +268,32 @@ describe('overload of healthy tokens is no outage', () => {
     b.slow(20, 1);
     b.run(30, USUAL, { ...batch, rate: 0.2 });
     expectExcused(b.run(90, USUAL, { ...batch, rate: 20 }));
+  });
+
+  test.each([1, 8])(
+    "another workload's new, costly key on a device that runs %i calls at a time",
+    (lanes) => {
+      const b = broker();
+      b.slow(20, lanes);
+      b.run(30, USUAL);
+      expectExcused(b.run(90, { rate: 100 }, { who: 'batch', key: 'new', factor: 40, rate: 50 }));
+    },
+  );
+
+  test("another workload's invalid ciphertexts", () => {
+    const b = broker();
+    const invalid = { who: 'batch', key: 'costly', factor: 20 };
+    b.slow(20, 1);
+    b.run(30, USUAL, { ...invalid, rate: 0.2 });
+    expectExcused(b.run(90, USUAL, { ...invalid, rate: 20, answer: 'CIPHERTEXT_REJECTED' }));
+  });
+
+  test("an occasional call that is too costly for its deadline, beside another workload's new key", () => {
+    const b = broker();
+    b.slow(20, 1);
+    b.run(30, USUAL);
+    const abandoned = { key: 'other', factor: 40, rate: 0.2, answer: 'CANCELLED' };
+    expectExcused(b.run(90, USUAL, abandoned, { who: 'batch', key: 'new', factor: 40, rate: 20 }));
   });
 
   test('a flood that makes the broker deliver less', () => {
@@ -315,6 +351,15 @@ describe('errors', () => {
     b.run(30, USUAL, { who: 'minor', rate: 1 });
     expectExcused(b.run(30, failing('newcomer')));
     expectExcused(b.run(30, USUAL, failing('minor')));
+  });
+
+  test('a workload whose last requests failed does not keep its successor from becoming usual', () => {
+    const b = broker();
+    const successor = { who: 'successor', rate: 0.2 };
+    b.run(20, USUAL);
+    b.run(5, { ...USUAL, fails: 'INTERNAL' });
+    b.run(3700, successor);
+    expectOutage(b.run(30, { ...successor, fails: 'INTERNAL' }));
   });
 
   test('a flood that is served hides no outage, even if it began earlier', () => {

@@ -63,7 +63,7 @@ interface Vote {
  * In each round, every workload that calls votes with the share of its requests that failed. Its weight is the number that
  * it is usually served, not the number that it sends, so a flood neither raises nor hides an outage.
  *
- * Invariants: a round in which nothing counts changes nothing; nothing becomes usual while rounds are bad.
+ * Invariants: rounds in which nothing counts change nothing for an hour; nothing becomes usual while rounds are bad.
  */
 export class FailingRequests implements KeyUseObserver<BegunWork> {
   readonly #options: FailingRequestsOptions;
@@ -123,6 +123,8 @@ export class FailingRequests implements KeyUseObserver<BegunWork> {
     const ms = this.#round.at - before.at;
     this.#wasStarved = this.#round.pausedMs - before.pausedMs > STARVED_SHARE * ms;
     this.#paces.endRound(this.#round.at);
+    // The failing callers may be gone for good, and then no good round would let others become usual.
+    if (this.#msSinceBadRound() >= MAX_PAUSE_MS) this.#forgetOutage();
     const votes = this.#votes({ ms, isAllSlow: this.#wasStarved || this.presumesSlowness });
     if (votes.length > 0) this.#judge(votes);
     else if (this.#level === 0) this.#learn();
@@ -134,8 +136,7 @@ export class FailingRequests implements KeyUseObserver<BegunWork> {
     const now = this.#options.now();
     work.end(now - since, now);
     if (outcome === 'served') work.delivered(now - since, now, this.#level === 0 && !this.presumesSlowness);
-    // The token has worked for it, but maybe less than for a result, so its time teaches nothing.
-    else if (reason === 'CIPHERTEXT_REJECTED') work.group.addResult(work.pace.costMs);
+    else if (reason === 'CIPHERTEXT_REJECTED') work.rejected(now - since, now);
   }
 
   #callerOf(id: string): UsualCaller | undefined {
@@ -179,10 +180,8 @@ export class FailingRequests implements KeyUseObserver<BegunWork> {
   }
 
   #badRound(failing: readonly Vote[]): void {
-    const seenAt = this.#round.at;
-    const pauseMs = seenAt - (this.#latest?.seenAt ?? seenAt);
-    if (this.#level === 0 || pauseMs >= MAX_PAUSE_MS) this.#forgetOutage();
-    else this.#longestPauseMs = Math.max(this.#longestPauseMs, pauseMs);
+    if (this.#level === 0) this.#forgetOutage();
+    else this.#longestPauseMs = Math.max(this.#longestPauseMs, this.#msSinceBadRound());
     this.#level = Math.min(ROUNDS_TO_CHANGE, this.#level + 1);
     this.#isRaised ||= this.#level === ROUNDS_TO_CHANGE;
     const busiestFirst = failing.toSorted((a, b) => b.weight - a.weight);
@@ -191,8 +190,12 @@ export class FailingRequests implements KeyUseObserver<BegunWork> {
       workloads: busiestFirst.map(({ id }) => id),
       failing: sort === 'overload' && this.#wasStarved ? 'starved' : sort,
       operation: work?.operation,
-      seenAt,
+      seenAt: this.#round.at,
     };
+  }
+
+  #msSinceBadRound(): number {
+    return this.#latest === undefined ? 0 : this.#round.at - this.#latest.seenAt;
   }
 
   #forgetOutage(): void {

@@ -12,6 +12,8 @@ import { kindOf } from '../../../keys/tokens/usual-times.ts';
 const SLOW_FACTOR = 2;
 /** A request that takes longer than this, given its usual time, has queued or met a slow token. */
 const UNUSUAL = { factor: 4, marginMs: 50 } as const;
+/** One work shows that tokens are slow only if they spend this share of their busy time on its results. */
+const TELLING_SHARE = 1 / 4;
 /** The history is a mean of up to this many requests. */
 const MAX_SAMPLES = 100_000;
 /** A mix of work is the same as before unless its requests usually take this many times as long. */
@@ -65,11 +67,22 @@ class Pace {
   }
 }
 
+interface Laps {
+  count: number;
+  ms: number;
+}
+
+function noLaps(): Laps {
+  return { count: 0, ms: 0 };
+}
+
 /** All work for one set of tokens, so that busy healthy tokens do not hide slow ones. */
 class TokenGroup {
   readonly pace = new Pace();
-  /** The verdict on the last round. */
-  isSlow = false;
+  /** The verdicts on the last round. */
+  #isSlow = false;
+  readonly #slowWork = new Set<Work>();
+  readonly #laps = new Map<Work, Laps>();
   #results = 0;
   #resultsCostMs = 0;
   #requests = 0;
@@ -89,6 +102,16 @@ class TokenGroup {
     return work;
   }
 
+  isSlowFor(work: Work): boolean {
+    return this.#isSlow || this.#slowWork.has(work);
+  }
+
+  addLap(work: Work, ms: number): void {
+    const laps = this.#laps.getOrInsertComputed(work, noLaps);
+    laps.count += 1;
+    laps.ms += ms;
+  }
+
   addResult(costMs: number): void {
     this.#results++;
     this.#resultsCostMs += costMs;
@@ -100,13 +123,27 @@ class TokenGroup {
   }
 
   endRound(now: number): void {
-    const busyMs = this.pace.busyMs(now);
-    this.isSlow = busyMs - this.#busyBefore >= SLOW_FACTOR * this.#expectedMs();
-    this.#busyBefore = busyMs;
+    const busyMs = this.pace.busyMs(now) - this.#busyBefore;
+    this.#busyBefore += busyMs;
+    this.#isSlow = busyMs >= SLOW_FACTOR * this.#expectedMs();
+    this.#findSlowWork(busyMs);
+    this.#laps.clear();
     this.#results = 0;
     this.#resultsCostMs = 0;
     this.#requests = 0;
     this.#requestsUsualMs = 0;
+  }
+
+  /**
+   * Work that slow tokens do for the first time seems costly, and hides their slowness from the sum of the costs.
+   * But a waiting request starts when another result frees a session, so no queue makes its lap longer than its own calls.
+   */
+  #findSlowWork(busyMs: number): void {
+    this.#slowWork.clear();
+    for (const [work, { count, ms }] of this.#laps) {
+      if (ms < TELLING_SHARE * busyMs) continue;
+      if (isUnusual(ms / count, work.pace.usualMs)) this.#slowWork.add(work);
+    }
   }
 
   /** The costs of single keys ignore that different keys overlap. The group's cost does not, but holds only for its usual mix. */
@@ -147,6 +184,13 @@ export class Work {
       group.pace.learn(ms, groupLapMs);
     }
     group.addResult(pace.costMs);
+    group.addLap(this, groupLapMs);
+  }
+
+  /** Call after `end` if a token has rejected the input. It may have worked less than for a result, so the time teaches nothing. */
+  rejected(ms: number, now: number): void {
+    this.group.pace.lap(ms, now);
+    this.group.addResult(this.pace.costMs);
   }
 }
 

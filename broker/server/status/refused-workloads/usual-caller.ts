@@ -75,7 +75,7 @@ export class UsualCaller {
 
   /** Returns undefined if the round says nothing about the broker. */
   verdict(round: Round): Verdict | undefined {
-    const isSlow = round.isAllSlow || this.#overloaded?.group.isSlow === true;
+    const isSlow = round.isAllSlow || this.#overloaded?.group.isSlowFor(this.#overloaded) === true;
     const overloads = isSlow ? this.#overloads : 0;
     if (overloads > 0 && this.#floods(round)) return undefined;
     const failed = this.#faults + overloads;
