@@ -20,7 +20,7 @@ export function judgeCapacity(scenario: Scenario, history: History, verdicts: Ve
   judgeShares(scenario, crowding, span, history, verdicts);
 }
 
-function isServed({ workload, from, until, outcome }: Answer): boolean {
+export function isServed({ workload, from, until, outcome }: Answer): boolean {
   return outcome === 'right' && until <= from + workload.deadlineMs;
 }
 

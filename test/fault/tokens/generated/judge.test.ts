@@ -3,6 +3,7 @@
 import { expect, it } from 'vitest';
 import { judge } from './judge.ts';
 import { judgeCapacity } from './judge-capacity.ts';
+import { judgePaging } from './judge-paging.ts';
 import type { History } from './play.ts';
 import { LOAD_MS, type Scenario, type Trouble, type Workload } from './scenario.ts';
 import { Verdicts } from './verdicts.ts';
@@ -44,6 +45,29 @@ it('rejects a crowded history in which callers get too little, or a quiet worklo
   expect(rulesIf(4, (index) => index % 50 !== 0)).toEqual(['fair']);
 });
 
+it('rejects a slow-down that fails most requests and pages nobody, and a page without one', () => {
+  const crowding = { from: 5000, until: LOAD_MS, width: 1, callMs: 400, costly: undefined };
+  const slowed = { crowding, troubles: [{ kind: 'slow' }] };
+  const rulesIf = (scenario: object, servedOfTen: number, pagedAt: number[], failing = 'overload') => {
+    const answers = Array.from({ length: 600 }, (_, index) => {
+      const outcome = index < 50 || index % 10 < servedOfTen ? 'right' : 'BUSY';
+      return { workload, outcome, from: 100 * index, until: 100 * index + 20 };
+    });
+    const outages = pagedAt.map((seenAt) => ({ seenAt, failing }));
+    const verdicts = new Verdicts();
+    judgePaging(scenario, { answers, outages }, verdicts);
+    return verdicts.violations.map(({ rule }) => rule);
+  };
+  const lasting = [40_000, 45_000, 50_000, 55_000, 60_000];
+  expect(rulesIf(slowed, 2, lasting)).toEqual([]);
+  expect(rulesIf(slowed, 2, [])).toEqual(['paged']);
+  expect(rulesIf(slowed, 2, lasting.slice(0, -1))).toEqual(['paged']);
+  expect(rulesIf(slowed, 2, lasting, 'tokens')).toEqual(['paged']);
+  expect(rulesIf(slowed, 7, [])).toEqual([]);
+  expect(rulesIf(slowed, 7, lasting)).toEqual(['not-paged']);
+  expect(rulesIf({ troubles: [] }, 2, lasting)).toEqual(['not-paged']);
+});
+
 function broken(seen: Partial<History>, ...troubles: (Partial<Trouble> & Pick<Trouble, 'kind'>)[]): string[] {
   const scenario: Scenario = {
     seed: 1,
@@ -56,6 +80,7 @@ function broken(seen: Partial<History>, ...troubles: (Partial<Trouble> & Pick<Tr
   const { violations } = judge(scenario, {
     answers: [],
     alarms: [],
+    outages: [],
     quarantines: new Map(),
     full: new Map([
       ['a', []],

@@ -3,6 +3,7 @@
 import { judgeCapacity } from './judge-capacity.ts';
 import { judgeFailures } from './judge-failures.ts';
 import { judgeFindings } from './judge-findings.ts';
+import { judgePaging } from './judge-paging.ts';
 import { judgeResults } from './judge-results.ts';
 import { judgeTokens } from './judge-tokens.ts';
 import type { History } from './play.ts';
@@ -13,6 +14,7 @@ export function judge(scenario: Scenario, history: History): Verdicts {
   const verdicts = new Verdicts();
   if (scenario.crowding === undefined) judgeFailures(scenario, history, verdicts);
   else judgeCapacity(scenario, history, verdicts);
+  judgePaging(scenario, history, verdicts);
   judgeResults(scenario, history, verdicts);
   judgeTokens(scenario, history, verdicts);
   judgeFindings(history, verdicts);

@@ -5,12 +5,15 @@ import { verifySignatureSync } from '../../../../broker/common/crypto/signature-
 import { Failure } from '../../../../broker/common/errors/failure.ts';
 import { SELF_TEST_RETRY_MS } from '../../../../broker/keys/token-keys.ts';
 import { TokenProbe } from '../../../../broker/keys/tokens/token-health.ts';
+import { causeOf } from '../../../../broker/proto/causes.ts';
+import type { Outage } from '../../../../broker/server/status/refused-workloads/failing-requests.ts';
 import { sickTokenAlarms } from '../../../../broker/server/status/sick-tokens.ts';
 import { UseMeter } from '../../../../hsm-adapters/supervisor/use-meter.ts';
-import { KeyUseFixture, policyOf } from '../../../fakes/key-use/key-use-fixture.ts';
+import { callFor, KeyUseFixture, policyOf } from '../../../fakes/key-use/key-use-fixture.ts';
 import { randomFrom } from '../../../fakes/runner/seed.ts';
 import { type Material, makeMaterial } from '../../../fakes/tokens/fake-token-crypto.ts';
 import { inTime } from '../../../fakes/tokens/half-working.ts';
+import { type EndedRequest, outagesOf } from './outages.ts';
 import { type Found, startReconciliation } from './reconcile.ts';
 import { requestOf } from './requests.ts';
 import { type Bypass, LOAD_MS, type Scenario, type Span, type Workload } from './scenario.ts';
@@ -48,6 +51,8 @@ export interface SeenAlarm {
 export interface History {
   readonly answers: Answer[];
   readonly alarms: SeenAlarm[];
+  /** What `workloads-refused` reported, at the end of each round. */
+  readonly outages: Outage[];
   /** When each token was quarantined. */
   readonly quarantines: Map<string, number>;
   /** When each token had no free session. */
@@ -75,9 +80,11 @@ class Play {
   readonly #devices: TroubledDevice[];
   readonly #materials = new Map<string, Material>();
   readonly #keyNames = new Map<string | undefined, string>();
+  readonly #ended: EndedRequest[] = [];
   readonly #history: History = {
     answers: [],
     alarms: [],
+    outages: [],
     quarantines: new Map(),
     full: new Map(),
     bypasses: [],
@@ -122,6 +129,7 @@ class Play {
     while (fixture.tokens.some(({ inFlight }) => inFlight > 0)) await vi.advanceTimersByTimeAsync(5);
     this.#history.findings.push(...(await reconciliation.finish(this.#devices.map(({ uses }) => uses))));
     this.#listFailedCalls();
+    this.#history.outages.push(...outagesOf(this.#ended));
     await inTime(fixture.close());
     return this.#history;
   }
@@ -169,11 +177,32 @@ class Play {
       const from = this.#now();
       const answer = { workload, from, until: Number.POSITIVE_INFINITY, outcome: 'unanswered' };
       this.#history.answers.push(answer);
-      answer.outcome = await request().then(
+      const call = callFor(workload.deadlineMs);
+      let asked: EndedRequest['asked'];
+      let failure: Failure | undefined;
+      call.onTokenWork = (operation) => {
+        asked ??= { at: this.#now(), operation };
+      };
+      answer.outcome = await request(call).then(
         (isRight) => (isRight ? 'right' : 'wrong'),
-        (error: unknown) => (error instanceof Failure ? error.reason : String(error)),
+        (error: unknown) => {
+          if (!(error instanceof Failure)) return String(error);
+          failure = error;
+          return error.reason;
+        },
       );
       answer.until = this.#now();
+      const elapsedMs = answer.until - from;
+      this.#ended.push({
+        workload: workload.name,
+        reason: failure?.reason,
+        cause: failure && causeOf(failure),
+        isCancelled: elapsedMs > workload.deadlineMs,
+        timeMs: workload.deadlineMs,
+        elapsedMs,
+        asked,
+        until: answer.until,
+      });
     };
     const next = (count: number): void => {
       const at = Math.round(workload.from + ((count + random()) * 1000) / workload.rate);

@@ -8,7 +8,8 @@ import {
   joinCiphertext,
   parseCiphertext,
 } from '../../../../broker/keys/ciphertext.ts';
-import { callerOf, callFor } from '../../../fakes/key-use/key-use-fixture.ts';
+import type { Call } from '../../../../broker/keyuse/idempotency/call.ts';
+import { callerOf } from '../../../fakes/key-use/key-use-fixture.ts';
 import { type Material, openWith, sealWith } from '../../../fakes/tokens/fake-token-crypto.ts';
 import type { Workload } from './scenario.ts';
 
@@ -19,16 +20,19 @@ export function spiffeIdOf({ name }: Workload): string {
 }
 
 /** Returns a function that sends one request, and resolves to true if the result is right. */
-export function requestOf(keyUse: KeyUse, workload: Workload, material: Material): () => Promise<boolean> {
-  const { key, operation, bytes, deadlineMs } = workload;
+export function requestOf(
+  keyUse: KeyUse,
+  workload: Workload,
+  material: Material,
+): (call: Call) => Promise<boolean> {
+  const { key, operation, bytes } = workload;
   const caller = callerOf(spiffeIdOf(workload));
   const input = randomBytes(bytes);
-  const call = () => callFor(deadlineMs);
   if (operation === 'sign') {
     const content = { kind: 'message', bytes: input } as const;
     const request = { key, version: 0, algorithm: 'Ed25519', content, der: false };
-    return async () => {
-      const { signature } = await keyUse.signing.sign(caller, call(), request);
+    return async (call) => {
+      const { signature } = await keyUse.signing.sign(caller, call, request);
       return verify(null, input, material as KeyObject, signature);
     };
   }
@@ -37,23 +41,24 @@ export function requestOf(keyUse: KeyUse, workload: Workload, material: Material
     const mac = createHmac('sha256', secret).update(input).digest();
     const request = { key, version: 0, algorithm: 'HS256', message: input };
     if (operation === 'mac')
-      return async () => mac.equals((await keyUse.macs.compute(caller, call(), request)).mac);
-    return async () => (await keyUse.macs.verify(caller, call(), { ...request, mac })).valid;
+      return async (call) => mac.equals((await keyUse.macs.compute(caller, call, request)).mac);
+    return async (call) => (await keyUse.macs.verify(caller, call, { ...request, mac })).valid;
   }
   const { encryption } = keyUse;
   const sealing = { key, version: 0, algorithm: 'A256GCM', plaintext: input, length: 32, associatedData };
   const opening = { key, ciphertext: seal(key, secret, input), associatedData };
-  return {
-    encrypt: async () =>
-      opensTo(secret, (await encryption.encrypt(caller, call(), sealing)).ciphertext, input),
-    decrypt: async () => input.equals((await encryption.decrypt(caller, call(), opening)).plaintext),
-    're-encrypt': async () =>
-      opensTo(secret, (await encryption.reEncrypt(caller, call(), opening)).ciphertext, input),
-    'data-key': async () => {
-      const { wrapped, plaintext } = await encryption.generateDataKey(caller, call(), sealing);
+  const requests: Record<typeof operation, (call: Call) => Promise<boolean>> = {
+    encrypt: async (call) =>
+      opensTo(secret, (await encryption.encrypt(caller, call, sealing)).ciphertext, input),
+    decrypt: async (call) => input.equals((await encryption.decrypt(caller, call, opening)).plaintext),
+    're-encrypt': async (call) =>
+      opensTo(secret, (await encryption.reEncrypt(caller, call, opening)).ciphertext, input),
+    'data-key': async (call) => {
+      const { wrapped, plaintext } = await encryption.generateDataKey(caller, call, sealing);
       return opensTo(secret, wrapped, plaintext);
     },
-  }[operation];
+  };
+  return requests[operation];
 }
 
 function seal(key: string, secret: Buffer, plaintext: Uint8Array): Uint8Array {

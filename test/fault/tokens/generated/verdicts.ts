@@ -16,7 +16,16 @@ export const EXCUSES = {
 } as const;
 export type Excuse = keyof typeof EXCUSES;
 
-export type Rule = 'served' | 'capacity' | 'fair' | 'right' | 'not-slow' | 'not-quarantined' | 'reconciled';
+export type Rule =
+  | 'served'
+  | 'capacity'
+  | 'fair'
+  | 'right'
+  | 'not-slow'
+  | 'not-quarantined'
+  | 'reconciled'
+  | 'paged'
+  | 'not-paged';
 
 export class Verdicts {
   readonly violations: { readonly rule: Rule; readonly text: string }[] = [];
