@@ -1,5 +1,6 @@
 import { afterEach, beforeEach, expect, it, vi } from 'vitest';
 import { expectAlarm } from '../../../test/fakes/monitoring/alarms.ts';
+import { FakePauses } from '../../../test/fakes/runner/fake-pauses.ts';
 import { alarm } from '../../common/alarms/alarm.ts';
 import { AlarmCollector } from './alarm-collector.ts';
 
@@ -23,7 +24,7 @@ function setUp() {
     loading: { findings: load },
     version,
     accept: (alarms) => alarms,
-    steadyNow: () => Date.now(),
+    steadyNow: () => performance.now(),
   });
   return { quick, slow, local, load, version, collector };
 }
@@ -88,6 +89,18 @@ it.each(['current', 'recent'])(
     expect(await collector.current(1000)).toEqual([]);
   },
 );
+
+it('does not take a pause of the process for a read that hangs', async () => {
+  vi.useRealTimers();
+  using pauses = new FakePauses();
+  const { collector, slow } = setUp();
+  slow.mockResolvedValueOnce([]).mockReturnValue(Promise.withResolvers().promise);
+  await idsAfter(30_000, collector.recent());
+  await idsAfter(1000, collector.recent());
+  pauses.pause(60_000);
+  expect(await idsAfter(20_000, collector.recent())).toEqual([]);
+  expect(await idsAfter(0, collector.recent())).toEqual(['alarm-check-failed']);
+});
 
 it('does not take a source that has never answered for healthy', async () => {
   const { collector, slow } = setUp();

@@ -1,5 +1,6 @@
 /** Collects the alarms from their sources, for `status`, the metrics and the startup banner. */
 
+import { pausedMs } from '../../../hsm-adapters/processes/pauses.ts';
 import { type Alarm, alarm } from '../../common/alarms/alarm.ts';
 import { withCauses } from '../../common/alarms/causes.ts';
 import { messageOf } from '../../common/unknown.ts';
@@ -108,7 +109,7 @@ class SlowCheck {
   readonly #sources: AlarmSources;
   #found: Alarms = [];
   #problem: string | undefined = NO_ANSWER;
-  #started = { at: -Infinity, version: '' };
+  #started = { at: -Infinity, pausedMs: 0, version: '' };
   #running: Promise<void> | undefined;
   #queued: Promise<void> | undefined;
 
@@ -127,7 +128,8 @@ class SlowCheck {
   async recent(): Promise<Alarms> {
     const age = this.#sources.steadyNow() - this.#started.at;
     if (this.#running !== undefined) {
-      if (age >= HUNG_MS) this.#problem = NO_ANSWER;
+      const ranMs = age - (pausedMs() - this.#started.pausedMs);
+      if (ranMs >= HUNG_MS) this.#problem = NO_ANSWER;
       if (age < SCRAPE_WAIT_MS) await waitAtMost(SCRAPE_WAIT_MS - age, this.#running);
     } else if (age >= REFRESH_MS || this.#started.version !== this.#sources.version()) {
       await waitAtMost(SCRAPE_WAIT_MS, this.#run());
@@ -159,7 +161,11 @@ class SlowCheck {
 
   async #refresh(): Promise<void> {
     try {
-      this.#started = { at: this.#sources.steadyNow(), version: this.#sources.version() };
+      this.#started = {
+        at: this.#sources.steadyNow(),
+        pausedMs: pausedMs(),
+        version: this.#sources.version(),
+      };
       this.#found = await this.#read();
       this.#problem = undefined;
     } catch (error) {

@@ -1,4 +1,5 @@
 import { afterEach, beforeEach, expect, test, vi } from 'vitest';
+import { FakePauses } from '../../../../test/fakes/runner/fake-pauses.ts';
 import { JournalError } from '../journal.ts';
 import { DatabaseHealth } from './database-health.ts';
 
@@ -64,6 +65,21 @@ test('one slow call explains a stale replica, already while it runs, but not for
   expect(health.explainAge(100)).toBeUndefined();
   vi.advanceTimersByTime(2000);
   expect(health.explainAge(5000)).toBeUndefined();
+});
+
+test('a pause of the process does not make a call slow', async () => {
+  vi.useRealTimers();
+  using pauses = new FakePauses();
+  health = new DatabaseHealth({ beat: () => Promise.withResolvers().promise }, Date.now);
+  const explanationAfter = async (ms: number) => {
+    vi.advanceTimersByTime(ms);
+    await new Promise(setImmediate);
+    return health.explainAge(3000);
+  };
+  void health.beat(undefined, false);
+  pauses.pause(3000);
+  expect(await explanationAfter(600)).toBeUndefined();
+  expect(await explanationAfter(600)).toMatchObject({ condition: 'slow' });
 });
 
 test('a latency near the limit raises one trouble, which ends after ten quick seconds', async () => {

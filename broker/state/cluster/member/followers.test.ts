@@ -1,4 +1,5 @@
 import { expect, onTestFinished, test, vi } from 'vitest';
+import { FakePauses } from '../../../../test/fakes/runner/fake-pauses.ts';
 import type { Call } from '../call.ts';
 import { Followers, MAX_PENDING_CALLS, STALL_MS } from './followers.ts';
 
@@ -66,4 +67,13 @@ test("delivery of replicated changes reports failure while a subscriber's callba
   gate.resolve();
   await new Promise(setImmediate);
   expect(await followers.notify()).toBe(true);
+});
+
+test('a pause of the process does not make a subscriber count as hanging', async () => {
+  using pauses = new FakePauses();
+  const { logged, first, gate } = await blocked();
+  pauses.pause(STALL_MS);
+  vi.advanceTimersByTime(STALL_MS);
+  gate.resolve();
+  expect([await first, logged]).toEqual([true, []]);
 });

@@ -1,6 +1,7 @@
 /** Delivers peers' changes to local listeners. A slow listener delays no other, and its backlog is bounded. */
 
 import { setImmediate as nextTurn } from 'node:timers/promises';
+import { afterRunning } from '../../../../hsm-adapters/processes/pauses.ts';
 import { SerialWork } from '../../../common/serial-work.ts';
 import type { Log } from '../../../common/telemetry/log.ts';
 import type { Call } from '../call.ts';
@@ -70,12 +71,13 @@ export class Followers {
     if (!isDue(follower) || !this.#all.has(follower)) return true;
     const { promise, resolve } = Promise.withResolvers<boolean>();
     follower.running = promise;
-    const stall = setTimeout(() => {
+    const stall = (): void => {
       this.#failed(follower, `no result within ${STALL_MS} ms`);
       resolve(false);
-    }, STALL_MS).unref();
+    };
+    const cancelStall = afterRunning(STALL_MS, stall, afterUnreferenced);
     void this.#run(follower).then((isApplied) => {
-      clearTimeout(stall);
+      cancelStall();
       follower.running = undefined;
       resolve(isApplied);
     });
@@ -107,6 +109,12 @@ export class Followers {
       });
     follower.isFailing = true;
   }
+}
+
+/** A listener that hangs must not keep the process alive. */
+function afterUnreferenced(ms: number, callback: () => void): () => void {
+  const timer = setTimeout(callback, ms).unref();
+  return () => clearTimeout(timer);
 }
 
 function isDue({ pending, needsReload }: Follower): boolean {
