@@ -288,12 +288,20 @@ describe('overload of healthy tokens is no outage', () => {
     expectExcused(b.run(90, USUAL, { ...invalid, rate: 20, answer: 'CIPHERTEXT_REJECTED' }));
   });
 
-  test("an occasional call that is too costly for its deadline, beside another workload's new key", () => {
+  test("another workload's new, costly key, which has half of the results but few of the requests", () => {
     const b = broker();
     b.slow(20, 1);
     b.run(30, USUAL);
-    const abandoned = { key: 'other', factor: 40, rate: 0.2, answer: 'CANCELLED' };
-    expectExcused(b.run(90, USUAL, abandoned, { who: 'batch', key: 'new', factor: 40, rate: 20 }));
+    expectExcused(b.run(90, USUAL, { who: 'batch', key: 'new', factor: 40, rate: 1.4 }));
+  });
+
+  test("another workload's costly calls, of which it gives up a few", () => {
+    const b = broker();
+    const batch = { who: 'batch', key: 'new' };
+    const givenUp = { ...batch, factor: 45, rate: 0.2, answer: 'CANCELLED' };
+    b.slow(20, 1);
+    b.run(30, USUAL);
+    expectExcused(b.run(90, USUAL, { ...batch, factor: 40, rate: 1 }, givenUp));
   });
 
   test('a flood that makes the broker deliver less', () => {

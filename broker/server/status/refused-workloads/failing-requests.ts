@@ -134,7 +134,7 @@ export class FailingRequests implements KeyUseObserver<BegunWork> {
 
   #endWork({ work, since }: BegunWork, outcome: Outcome, reason: Reason | undefined): void {
     const now = this.#options.now();
-    work.end(now - since, now);
+    work.end(now);
     if (outcome === 'served') work.delivered(now - since, now, this.#level === 0 && !this.presumesSlowness);
     else if (reason === 'CIPHERTEXT_REJECTED') work.rejected(now - since, now);
   }

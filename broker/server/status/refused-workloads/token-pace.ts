@@ -16,7 +16,7 @@ const UNUSUAL = { factor: 4, marginMs: 50 } as const;
 const TELLING_SHARE = 1 / 4;
 /** The history is a mean of up to this many requests. */
 const MAX_SAMPLES = 100_000;
-/** A mix of work is the same as before unless its requests usually take this many times as long. */
+/** A mix of work is the same as before unless its results usually take this many times as long. */
 const SAME_MIX_FACTOR = 1.25;
 /** Inputs below this size cost the same. Above it, each doubling is other work. */
 const SMALL_INPUT_BYTES = 512;
@@ -85,8 +85,7 @@ class TokenGroup {
   readonly #laps = new Map<Work, Laps>();
   #results = 0;
   #resultsCostMs = 0;
-  #requests = 0;
-  #requestsUsualMs = 0;
+  #resultsUsualMs = 0;
   #busyBefore = 0;
   readonly #byKey = new BoundedMap<string, Map<number, Work>>(MAX_KEYS);
 
@@ -112,14 +111,10 @@ class TokenGroup {
     laps.ms += ms;
   }
 
-  addResult(costMs: number): void {
+  addResult({ costMs, usualMs }: Pace): void {
     this.#results++;
     this.#resultsCostMs += costMs;
-  }
-
-  addRequest(usualMs: number): void {
-    this.#requests++;
-    this.#requestsUsualMs += usualMs;
+    this.#resultsUsualMs += usualMs;
   }
 
   endRound(now: number): void {
@@ -130,8 +125,7 @@ class TokenGroup {
     this.#laps.clear();
     this.#results = 0;
     this.#resultsCostMs = 0;
-    this.#requests = 0;
-    this.#requestsUsualMs = 0;
+    this.#resultsUsualMs = 0;
   }
 
   /**
@@ -149,7 +143,7 @@ class TokenGroup {
   /** The costs of single keys ignore that different keys overlap. The group's cost does not, but holds only for its usual mix. */
   #expectedMs(): number {
     const { usualMs, costMs } = this.pace;
-    const isSameMix = this.#requestsUsualMs <= SAME_MIX_FACTOR * usualMs * this.#requests;
+    const isSameMix = this.#resultsUsualMs <= SAME_MIX_FACTOR * usualMs * this.#results;
     return isSameMix ? Math.min(this.#resultsCostMs, this.#results * costMs) : this.#resultsCostMs;
   }
 }
@@ -166,10 +160,9 @@ export class Work {
   }
 
   /** Call once for each `TokenPaces.begin`. */
-  end(ms: number, now: number): void {
+  end(now: number): void {
     this.pace.end(now);
     this.group.pace.end(now);
-    this.group.addRequest(this.pace.samples === 0 ? ms : this.pace.usualMs);
   }
 
   /** Call after `end` if a token has done the work. Only usual times are learnt, so a lasting fault never becomes normal. */
@@ -183,14 +176,14 @@ export class Work {
       pace.learn(ms, lapMs);
       group.pace.learn(ms, groupLapMs);
     }
-    group.addResult(pace.costMs);
+    group.addResult(pace);
     group.addLap(this, groupLapMs);
   }
 
   /** Call after `end` if a token has rejected the input. It may have worked less than for a result, so the time teaches nothing. */
   rejected(ms: number, now: number): void {
     this.group.pace.lap(ms, now);
-    this.group.addResult(this.pace.costMs);
+    this.group.addResult(this.pace);
   }
 }
 
