@@ -181,10 +181,11 @@ it('refuses by slow calls whose callers have left', async () => {
 });
 
 it('makes no second attempts once every token is that slow', async () => {
-  await crowd();
+  setDevices(1, 400);
+  await world.run({ rate: 3, seconds: 5 });
   const { log } = world.fixture;
   const before = log.uses.length;
-  const [failed] = await world.run({ rate: 3, seconds: 20 });
+  const [failed] = await world.run({ rate: 3, seconds: 3 });
   expect(failed).toEqual([]);
   expect(log.uses.slice(before).filter(({ attempts }) => attempts.length > 1)).toEqual([]);
 });

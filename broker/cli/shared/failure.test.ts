@@ -16,7 +16,7 @@ it.each([
   ['RATE_LIMITED', { retry_after: '2584711.478s' }, 'try again in 30 days'],
   ['BUSY', { clock: 'outvoted' }, 'lastmile clock show'],
   ['CONFLICT', { cause: 'token-state', remedy: 'run `lastmile config reload`' }, 'lastmile config reload'],
-  ['BUSY', { cause: 'token-overloaded' }, 'too few sessions'],
+  ['BUSY', { cause: 'token-overloaded' }, 'too slow or too few'],
   ['STATE_UNAVAILABLE', { cause: 'member-absent' }, 'start the absent member'],
   ['CONFLICT', { cause: 'database-unreachable' }, "cannot reach the cluster's database"],
   ['RATE_LIMITED', { cause: 'records-locked' }, 'raise `decryptionEpoch`'],

@@ -9,8 +9,8 @@ const LAST_FACTOR = 2;
 /** Covers the audit entry and the way back to the caller. */
 const RESPONSE_MS = 250;
 
-/** A `bystander` waits beside another workload's flood. No other request waits beside the `last`. */
-export type Place = 'ordinary' | 'bystander' | 'last';
+/** A `bystander` waits beside another workload's flood, and a `resumed` request has had a turn. No other request waits beside the `last`. */
+export type Place = 'ordinary' | 'bystander' | 'resumed' | 'last';
 
 export interface QueuedRequest {
   readonly queuedAt: number;
@@ -35,7 +35,8 @@ export class LateRequests {
     if (needMs === 0) return false;
     const leftMs = deadline - now;
     if (leftMs < needMs) return true;
-    if (place === 'bystander' || !this.isOverloaded(now)) return false;
+    if (place === 'bystander' || place === 'resumed') return false;
+    if (!this.isOverloaded(now)) return false;
     const marginMs = place === 'last' ? LAST_FACTOR * needMs : safeMs(needMs);
     return leftMs < Math.min(marginMs, (deadline - queuedAt) / 2);
   }

@@ -35,6 +35,8 @@ interface Waiting extends QueuedRequest {
   readonly request: TokenRequest;
   readonly resolve: (binding: Binding | Promise<Binding>) => void;
   readonly reject: (failure: Failure) => void;
+  /** True if it came before its workload's queued requests, and has had a turn. */
+  readonly isResumed: boolean;
   isOver: boolean;
 }
 
@@ -87,11 +89,11 @@ export class RequestQueues {
     const { deadline } = context;
     const first = queue.items.firstOf(subject);
     // The second half of a re-encryption must not wait behind later requests, or its first half was wasted.
-    const isNext = first === undefined || isOlder(request, first.request);
+    const isResumed = first !== undefined && isOlder(request, first.request);
     const isBystander = this.#isBystander(subject, now);
     const needMs = this.#needMs(request, candidates, deadline - now, isBystander, now);
     // The queue's pace is that of the flood, whose calls may be far costlier.
-    const isWaitKnown = !isNext && needMs > 0 && !isBystander;
+    const isWaitKnown = first !== undefined && !isResumed && needMs > 0 && !isBystander;
     const waitMs = isWaitKnown ? this.#leastWaitMs(queue, subject, candidates, now) : 0;
     if (needMs > 0 && now + waitMs + needMs > deadline) {
       throw this.#tooLate(queue, { request, queuedAt: now, deadline }, needMs, now);
@@ -109,7 +111,11 @@ export class RequestQueues {
     this.#size++;
     this.#sweep ??= setInterval(() => this.#sweepAll(), SWEEP_MS);
     return new Promise((resolve, reject) =>
-      queue.items.push(subject, { queuedAt: now, deadline, request, resolve, reject, isOver: false }, isNext),
+      queue.items.push(
+        subject,
+        { queuedAt: now, deadline, request, resolve, reject, isResumed, isOver: false },
+        isResumed,
+      ),
     );
   }
 
@@ -170,7 +176,7 @@ export class RequestQueues {
       waiting.resolve(this.#sources.chooseAfter(candidates, request));
       return true;
     }
-    const place = this.#placeOf(request.subject, now);
+    const place = this.#placeOf(waiting, now);
     const needMs = this.#needMs(request, candidates, waiting.deadline - queuedAt, place === 'bystander', now);
     if (queue.late.isTooLate(waiting, needMs, now, place)) throw this.#tooLate(queue, waiting, needMs, now);
     // A quiet workload's turn comes soon, so another's backlog neither sends it to a slower token nor refuses it.
@@ -185,8 +191,9 @@ export class RequestQueues {
     return true;
   }
 
-  #placeOf(subject: string, now: number): Place {
-    if (this.#isBystander(subject, now)) return 'bystander';
+  #placeOf({ request, isResumed }: Waiting, now: number): Place {
+    if (this.#isBystander(request.subject, now)) return 'bystander';
+    if (isResumed) return 'resumed';
     return this.#size === 1 ? 'last' : 'ordinary';
   }
 
@@ -232,7 +239,7 @@ export class RequestQueues {
     now: number,
   ): Failure {
     queue.late.noteRefusal(refused, needMs, now);
-    this.floods.noteRefusal(refused.request.subject, refused, now);
+    this.floods.noteRefusal(refused.request.subject, refused.deadline - refused.queuedAt, now);
     return new Failure('BUSY', 'so much work waits for the token that the deadline cannot be met', {
       because: 'token-overloaded',
     });

@@ -122,7 +122,7 @@ it("shares a tenant's sessions by time, so a costly workload gets fewer turns", 
   const costly = Array.from({ length: 40 }, () => use('costly', 100));
   const cheap = Array.from({ length: 200 }, () => use('cheap', 10));
   await Promise.all([...costly, ...cheap]);
-  const turns = served.slice(60, 170).filter((name) => name === 'costly').length;
+  const turns = served.slice(20, 130).filter((name) => name === 'costly').length;
   expect(turns).toBeGreaterThanOrEqual(9);
   expect(turns).toBeLessThanOrEqual(11);
 });

@@ -198,7 +198,9 @@ export class CallLimit {
       return false;
     }
     this.#experiment = { since: now, previous: this.#limit, before: round };
-    this.#limit = Math.max(1, Math.min(Math.floor(occupancy / 2), guessWidth(round)));
+    // When calls have just become slow, each further round in a queue costs many requests.
+    const guess = this.isSettled ? UNLIMITED : guessWidth(round);
+    this.#limit = Math.max(1, Math.min(Math.floor(occupancy / 2), guess));
     return true;
   }
 

@@ -1,7 +1,6 @@
 /** Tells the workloads that overload the tokens from those that only wait beside them. */
 
 import { BoundedMap } from '../../../../policy/names/bounded-map.ts';
-import type { QueuedRequest } from '../late-requests.ts';
 
 const MAX_WORKLOADS = 4096;
 /** A workload floods once this many of its requests were refused, each within the time of the one before. */
@@ -13,9 +12,10 @@ export class Floods {
   readonly #refusals = new BoundedMap<string, { count: number; until: number }>(MAX_WORKLOADS);
   #floodedUntil = Number.NEGATIVE_INFINITY;
 
-  noteRefusal(subject: string, { queuedAt, deadline }: QueuedRequest, now: number): void {
+  /** `timeMs` is the time that the request had when it was queued. */
+  noteRefusal(subject: string, timeMs: number, now: number): void {
     const count = this.#countOf(subject, now) + 1;
-    const until = now + Math.min(MAX_MEMORY_MS, 2 * (deadline - queuedAt));
+    const until = now + Math.min(MAX_MEMORY_MS, 2 * timeMs);
     this.#refusals.set(subject, { count, until });
     if (count >= MIN_REFUSALS) this.#floodedUntil = Math.max(this.#floodedUntil, until);
   }

@@ -46,8 +46,8 @@ export class TimeAccounts {
     const decay = 1 - 1 / (MEMORY_ROUNDS * sessions);
     account.costMs = Math.max(decay * account.costMs, Math.min(ownMs, account.longestMs));
     account.longestMs = Math.max(decay * account.longestMs, ownMs);
-    const costMs = account.costMs || Math.min(account.longestMs, this.#averageMs * sessions);
-    const usedMs = Math.min(now - call.startedAt, costMs) / sessions;
+    const costMs = account.costMs || Math.min(account.longestMs, this.#averageMs);
+    const usedMs = Math.min(now - call.startedAt, costMs);
     account.averageMs = averaged(account.averageMs, usedMs);
     account.tenant += usedMs;
     account.pool += usedMs;

@@ -24,7 +24,7 @@ export interface Sample extends Source {
   readonly isLate: boolean;
 }
 
-export interface Comparison {
+interface Comparison {
   /** The occupancy of the lighter and of the heavier calls. */
   readonly fewer: number;
   readonly more: number;
