@@ -188,8 +188,7 @@ class Flow<T> {
   }
 
   unshift(item: T): void {
-    if (this.#head > 0) this.#items[--this.#head] = item;
-    else this.#items.unshift(item);
+    this.#items.splice(this.#head, 0, item);
   }
 
   shift(): void {

@@ -34,6 +34,8 @@ function judgeSlowDown(crowding: Crowding, { answers, outages }: History, verdic
     servedShare(answers, { from: due - ALARM_MS, until: due }),
     servedShare(answers, { from: due, until: crowding.until }),
   );
+  // Without a request before the trouble, no caller is usual.
+  if (Number.isNaN(before)) return;
   // The load is steady, so these shares also compare what the tokens deliver.
   if (served > (1 - MOST) * before) return;
   verdicts.count('slow-downs that failed most requests');
