@@ -123,7 +123,7 @@ export class FailingRequests implements KeyUseObserver<BegunWork> {
     const ms = this.#round.at - before.at;
     this.#wasStarved = this.#round.pausedMs - before.pausedMs > STARVED_SHARE * ms;
     this.#paces.endRound(this.#round.at);
-    // The failing callers may be gone for good, and then no good round would let others become usual.
+    // The failing callers may be gone permanently, and then no good round would let others become usual.
     if (this.#msSinceBadRound() >= MAX_PAUSE_MS) this.#forgetOutage();
     const votes = this.#votes({ ms, isAllSlow: this.#wasStarved || this.presumesSlowness });
     if (votes.length > 0) this.#judge(votes);
