@@ -11,11 +11,7 @@ import { anchorsOf } from '../fakes/monitoring/alarms.ts';
 import { ALERTS, RULES } from '../fakes/monitoring/alert-rules.ts';
 
 const RUNBOOK = 'docs/runbooks/alerts.md';
-const MONITORING_PAGES = [
-  'docs/guides/monitoring.md',
-  'docs/reference/alerting.md',
-  'docs/reference/health-checks.md',
-];
+const MONITORING_PAGES = ['docs/guides/monitoring.md', 'docs/reference/alerting.md'];
 const read = (path: string): string => readFileSync(new URL(`../../${path}`, import.meta.url), 'utf8');
 
 function expectToResolve(link: string): void {

@@ -48,7 +48,7 @@ Unknown keys are errors. For completion in an editor, start the file with
 Relative paths start at the file's directory. Write durations as \`500ms\`, \`10s\`, \`15m\`, \`2h\` or \`1d\`, and sizes as \`512B\`,
 \`64KiB\`, \`1MiB\` or \`2GiB\`. A file with a secret must be readable only by its owner, who must be root or the broker's user.
 
-Keys marked *live* can be [reloaded](../guides/reload-configuration.md). A running broker rejects a file that changes any other key, and
+Keys marked *live* can be [reloaded](../guides/configuration-management.md). A running broker rejects a file that changes any other key, and
 names that key.
 
 Keys marked *governed* decide who can authenticate, or accept a risk. If the policy has \`governance\`, adding or changing one needs a restart, and an upgrade does not count as one.

@@ -3,7 +3,7 @@
 
 /**
  * Runs real brokers and PostgreSQL under load and random faults. history.ts has the invariants, and
- * docs/contributing/testing.md explains longer runs.
+ * docs/contributing/fault-tests.md explains longer runs.
  */
 
 import { randomInt } from 'node:crypto';

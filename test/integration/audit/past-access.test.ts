@@ -70,8 +70,8 @@ it('says who could use a key at each time, whatever its state is now', async () 
 it('does what the guide shows', async () => {
   const { directory: cwd } = instance;
   const fill = { '--at 2026-03-01': `--at ${at.granted}` };
-  const guide = new Guide('docs/guides/past-access.md', { cwd, env: { LASTMILE_INSTANCE: cwd }, fill });
-  await guide.follow();
+  const guide = new Guide('docs/guides/review-access.md', { cwd, env: { LASTMILE_INSTANCE: cwd }, fill });
+  await guide.only('Access at a past time').follow();
   expect(guide.left()).toEqual([]);
 });
 

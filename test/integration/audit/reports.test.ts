@@ -69,7 +69,7 @@ it(
     const instead = { 'lastmile incident report': shown, 'lastmile audit report': shown };
     const guide = new Guide('docs/guides/reports.md', { cwd: instance.directory, env, instead });
     await guide.run('lastmile audit verifier-key --out log.vkey');
-    await guide.without('Check the posture').without('Review access').follow();
+    await guide.without('Check the posture').follow();
     expect(guide.left()).toEqual([]);
     expect(readFileSync(path('month.html'), 'utf8')).toMatch(/^<!doctype html>.*<svg/s);
     expect(statSync(path('month.html')).mode & 0o077).toBe(0);

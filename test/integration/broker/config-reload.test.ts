@@ -22,7 +22,7 @@ import {
 import { addToken, wipe } from '../../fakes/instance/instance-tokens.ts';
 import { editYaml, putFile, reload } from '../../fakes/instance-config.ts';
 
-const GUIDE = ['reload-configuration', 'replace-an-hsm']
+const GUIDE = ['configuration-management', 'replace-an-hsm']
   .map((page) => readFileSync(new URL(`../../../docs/guides/${page}.md`, import.meta.url), 'utf8'))
   .join('\n')
   .replaceAll('/etc/lastmile', '.lastmile');

@@ -34,7 +34,7 @@ const ELSEWHERE: Readonly<Record<string, string>> = {
 // log-key.test.ts runs rotate-log-key.md.
 const PAGES = [
   'docs/guides/maintain-tokens.md',
-  'docs/guides/reload-configuration.md',
+  'docs/guides/configuration-management.md',
   'docs/guides/rotate-keys.md',
   'docs/guides/retire-keys.md',
   'docs/guides/rotate-credentials.md',

@@ -165,8 +165,8 @@ describe('the author of a change', () => {
     await lastmile('reload');
     await run('workload add orders --key orders/jwt --allow sign');
     const env = { LASTMILE_INSTANCE: instance.directory };
-    const guide = new Guide('docs/guides/access-changes.md', { cwd: instance.directory, env });
-    await guide.follow();
+    const guide = new Guide('docs/guides/review-access.md', { cwd: instance.directory, env });
+    await guide.only('Who changed access').follow();
     expect(guide.left()).toEqual([]);
     await run('workload remove orders');
     expect(await latest()).toMatchObject({

@@ -16,7 +16,7 @@ const MUTATIONS_OF_A_FILE = Number(process.env['MUTATIONS'] ?? 12);
 
 /**
  * For each file: the text that a failure must contain, and whether `audit verify` may ignore a change.
- * docs/reference/audit-file-checks.md explains why.
+ * docs/reference/audit-formats.md#files-that-audit-verify-ignores explains why.
  */
 const PARTS: readonly { file: RegExp; named: RegExp; mayPass?: true }[] = [
   { file: /^tile\/entries\//, named: /entry|entries|pruned/ },

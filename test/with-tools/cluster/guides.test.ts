@@ -289,7 +289,7 @@ test('a broker becomes standalone by leaving the cluster, or by a restore when a
   for (const broker of [two, three]) await editYaml(broker, (yaml) => yaml.delete('cluster'));
   await expect(two.start()).rejects.toThrow(/this state belongs to a cluster.*cluster leave/);
   const members = guide('docs/reference/cluster-members.md', { env: { LASTMILE_INSTANCE: two.directory } });
-  await members.next('Return to one broker');
+  await members.without('Former members').next('Return to one broker');
   expect([...page.left(), ...members.left()]).toEqual([]);
   await two.start();
   expect([await plain(two), await spends(two)]).toEqual(['ok', 'RATE_LIMITED']);

@@ -84,10 +84,10 @@ test('the Access view shows people, and each links to all their powers', async (
   expect(await page.locator('main').innerText()).toContain('The policy has no approver named <b>eve');
 });
 
-test.each(['key-access', 'person-access'])('the guide %s matches the command', async (name) => {
+test.each(['Who can use a key', 'What a person can do'])('the guide is right about: %s', async (heading) => {
   const env = { LASTMILE_INSTANCE: instance.directory };
-  const guide = new Guide(`docs/guides/${name}.md`, { cwd: instance.directory, env });
-  await guide.follow();
+  const guide = new Guide('docs/guides/review-access.md', { cwd: instance.directory, env });
+  await guide.only(heading).follow();
   expect(guide.left()).toEqual([]);
 });
 

@@ -122,7 +122,7 @@ describe.runIf(IS_ROOT).each([
   });
 
   test('takes an edited copy of its configuration', async () => {
-    const guide = page('guides/reload-configuration');
+    const guide = page('guides/configuration-management');
     await guide.next('Check the change');
     await sh(`echo 'limits: { max_connections: 77 }' >>etc/lastmile.new.yaml`);
     await guide.next('Check the change');

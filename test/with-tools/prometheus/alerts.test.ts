@@ -1,7 +1,7 @@
 // @module-tag slow
 
 /**
- * Tests deploy/prometheus, deploy/grafana, docs/guides/monitoring.md, docs/reference/health-checks.md and
+ * Tests deploy/prometheus, deploy/grafana, docs/guides/monitoring.md, docs/reference/alerting.md and
  * docs/runbooks/alerts.md with Debian's Prometheus, which scrapes an instance that has run the demo.
  * The tests run in order.
  */
@@ -154,7 +154,7 @@ test('an invalid policy, a lost witness and drained tokens raise their alerts', 
     await sign();
     return await activeAlerts();
   }).toEqual(expect.arrayContaining(['policy-file-invalid', 'witness-failing', 'token-drained']));
-  const checks = new Guide('docs/reference/health-checks.md', { cwd: ROOT });
+  const checks = new Guide('docs/reference/alerting.md', { cwd: ROOT });
   checks.shows('HTTP health checks', (await probe(instance, '/readyz'))[1]);
   // Debian does not package grpc-health-probe. test/integration/broker/health.test.ts makes the same call.
   expect(checks.left()).toEqual([expect.stringContaining('grpc-health-probe')]);
