@@ -1,4 +1,4 @@
-/** Runs docs/guides/attest-with-spire.md, as written, against real SPIRE and a real broker. */
+/** Runs the second half of docs/guides/use-spire.md, as written, against real SPIRE and a real broker. */
 
 import { createHash, verify } from 'node:crypto';
 import { copyFileSync, mkdirSync, readFileSync, symlinkSync, writeFileSync } from 'node:fs';
@@ -11,7 +11,7 @@ import { type RunningInstance, startInstance } from '../../fakes/instance/instan
 import { counterpart, GCC, GO } from '../support.ts';
 import { buildSigner, buildSpire, IDENTITIES, Spire } from './spire.ts';
 
-const PAGE = 'docs/guides/attest-with-spire.md';
+const PAGE = 'docs/guides/use-spire.md';
 const MESSAGE = 'a file to sign\n';
 /** The agent fetches its entries every five seconds. */
 const SYNC = { interval: 1000, timeout: 120_000 };
@@ -54,7 +54,7 @@ counterpart(
       const serve = async () => {
         instance = await instance.serveAgain();
       };
-      const before = new Guide('docs/guides/use-spire.md', {
+      const before = new Guide(PAGE, {
         cwd,
         fill,
         instead: { 'lastmile serve': serve },
@@ -67,6 +67,7 @@ counterpart(
       );
 
       guide = new Guide(PAGE, { cwd, env, fill: { ...fill, '127.0.0.1:7443': target } });
+      guide.only('Require an executable');
       guide.take('1. Enable');
     });
 

@@ -1,4 +1,4 @@
-/** Stands in for an SEV-SNP guest's kernel, so that the script in docs/guides/attest-sev-snp.md can run. */
+/** Stands in for an SEV-SNP guest's kernel, so that the script in docs/guides/attest-an-enclave.md can run. */
 
 import { mkdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';

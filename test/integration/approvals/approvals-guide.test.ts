@@ -15,7 +15,7 @@ it("the approvals guide's recipe leads from a request, through two votes, to a s
     env: { LASTMILE_INSTANCE: directory },
     fill: { '/etc/lastmile': directory },
   };
-  const setUp = new Guide('docs/guides/two-of-three-approval.md', reader);
+  const setUp = new Guide('docs/guides/approvals.md', reader).only('Set up a 2-of-3 approval');
   for (const step of ['2.', '3.', '4.']) await setUp.follow(step);
   await writeFile(join(directory, 'payment.txt'), 'Pay 25000 EUR');
   const guide = new Guide('docs/guides/approvals.md', reader).only(RECIPE);

@@ -20,7 +20,7 @@ const commandsUnder = (page: string, heading: string): RegExpMatchArray =>
 
 const [apply] = commandsUnder('docs/guides/rotate-credentials.md', 'Approver keys');
 const [show, approve] = commandsUnder(
-  'docs/reference/credential-changes.md',
+  'docs/guides/rotate-credentials.md',
   'Votes of a removed approver key',
 );
 

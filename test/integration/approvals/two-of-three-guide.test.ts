@@ -11,7 +11,7 @@ import { MAIN, serveInstance } from '../../fakes/instance/instance.ts';
 it('the 2-of-3 approval guide leads from an empty directory to a verified signature', async () => {
   const cwd = await mkdtemp(join(tmpdir(), 'lastmile-guide-'));
   onTestFinished(() => rm(cwd, { recursive: true, force: true }));
-  const guide = new Guide('docs/guides/two-of-three-approval.md', {
+  const guide = new Guide('docs/guides/approvals.md', {
     cwd,
     program: MAIN,
     fill: { 'lastmile init': 'lastmile init --workloads-port 0 --control-port 0' },
@@ -22,7 +22,7 @@ it('the 2-of-3 approval guide leads from an empty directory to a verified signat
         onTestFinished(async () => void (await end()));
       },
     },
-  });
+  }).only('Set up a 2-of-3 approval');
 
   for (let step = 1; step <= 7; step++) await guide.follow(`${step}.`);
   expect(await guide.follow('8.')).toContain('Verified OK');

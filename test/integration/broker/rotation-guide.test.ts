@@ -38,7 +38,6 @@ const PAGES = [
   'docs/guides/rotate-keys.md',
   'docs/guides/retire-keys.md',
   'docs/guides/rotate-credentials.md',
-  'docs/reference/credential-changes.md',
   'docs/reference/rotation.md',
   'docs/reference/token-maintenance.md',
 ];

@@ -112,6 +112,7 @@ const signWith = (kind: Kind, get = produce[kind]) =>
   sign(kind, { from: 'callback', kind, get: ({ binding }) => get(binding) });
 
 it('the commands in docs/guides/attest-an-enclave.md work as written', async () => {
+  guide.only('AWS Nitro');
   await guide.follow('1.');
   await guide.follow('2.');
   expect(await guide.follow('3.')).toContain(IDS.nitro);

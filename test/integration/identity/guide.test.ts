@@ -1,7 +1,7 @@
 // @module-tag slow
 
 /**
- * Runs docs/guides/use-spire.md and docs/reference/jwt-issuers.md against a real broker, with the jobs of
+ * Connects a real broker to SPIRE as docs/guides/use-spire.md says, and runs the set-up by hand and the jobs of
  * docs/guides/workload-identity.md. SPIRE, GitHub, GitLab and the cluster are fakes.
  */
 
@@ -26,8 +26,8 @@ import { createTestPki } from '../../fakes/pki.ts';
 import { writeProfiles } from '../approvals/treasury.ts';
 
 const ROOT = fileURLToPath(new URL('../../../', import.meta.url));
-const spireGuide = new Guide('docs/guides/use-spire.md', { cwd: ROOT });
-const byHand = new Guide('docs/reference/jwt-issuers.md', { cwd: ROOT });
+const spireGuide = new Guide('docs/guides/use-spire.md', { cwd: ROOT }).only('Connect the broker to SPIRE');
+const byHand = new Guide('docs/guides/workload-identity.md', { cwd: ROOT }).only('Configure JWT issuers');
 const jobs = new Guide('docs/guides/workload-identity.md', { cwd: ROOT });
 const exec = promisify(execFile);
 const github = new FakeIssuer('github');
@@ -88,7 +88,7 @@ function yamlFor(platform: string): string {
 const type = (line: string, env = {}) => typeIn(cwd, words(line).slice(1), '', env);
 const reasonOf = async (line: string, env = {}) => /^error: (\w+)/.exec((await type(line, env)).err)?.[1];
 
-/** Runs each command, by default those of the reference page's next block. Returns what `lastmile` printed. */
+/** Runs each command, by default those of the next block that configures an issuer by hand. Returns what `lastmile` printed. */
 async function follow(commands: readonly string[] = commandsOf(nextBlock()), env = {}): Promise<string> {
   let printed = '';
   for (const line of commands) {
@@ -181,7 +181,7 @@ it('a workload may sign on behalf of the user that the policy names, but not for
     expect(await reasonOf(`${SIGN} --as ${name}`)).toBe('POLICY_DENIED');
 });
 
-it("the guide's last examples find the CI job in the audit log and freeze its issuer, and no example of the reference page is left untested", async () => {
+it("the guide's last examples find the CI job in the audit log and freeze its issuer, and no example of a set-up by hand is left untested", async () => {
   expect(await follow(commandsOf(nextBlock(jobs, 'Audit and revoke')))).toContain('github/65/74');
   using runner = await startGitHubRunner((aud) => github.mint({ aud }));
   expect(await reasonOf(`${SIGN} --instance ci --as release`, runner.env)).toBe('CREDENTIAL_FROZEN');

@@ -1,4 +1,4 @@
-/** Runs docs/guides/attest-sev-snp.md against a real broker. The processor is a fake under a test root. */
+/** Runs "AMD SEV-SNP" of docs/guides/attest-an-enclave.md against a real broker. The processor is a fake under a test root. */
 
 import { readFileSync, symlinkSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
@@ -27,12 +27,12 @@ beforeAll(async () => {
     ...installSnpGuest(snp, join(cwd, 'guest')),
     'type: snp': 'type: snp\n      roots: root.pem',
   };
-  guide = new Guide('docs/guides/attest-sev-snp.md', { cwd, fill });
+  guide = new Guide('docs/guides/attest-an-enclave.md', { cwd, fill }).only('AMD SEV-SNP');
 });
 
 afterAll(() => instance?.stop());
 
-it('a workload that follows docs/guides/attest-sev-snp.md signs with an SEV-SNP report, but not with its SVID alone', async () => {
+it('a workload that follows the guide signs with an SEV-SNP report, but not with its SVID alone', async () => {
   for (const step of ['1.', '2.', '3.']) await guide.follow(step);
   expect(await run('sign ledger/signing README.md --out denied.sig --as payments')).toContain(
     'POLICY_DENIED',

@@ -59,7 +59,8 @@ it('a workload with a certificate signs once it is added, and is denied once it 
 describe('a workload with a JWT', () => {
   let guide: Guide;
   beforeAll(() => {
-    guide = open('workload-identity');
+    // guide.test.ts follows the set-up by hand.
+    guide = open('workload-identity').without('Configure JWT issuers');
   });
 
   /** Runs a job's commands with its variables, and returns their output. */

@@ -1,4 +1,4 @@
-/** Follows docs/guides/attest-sev-snp.md, with a fake processor under a test root. */
+/** Follows "AMD SEV-SNP" of docs/guides/attest-an-enclave.md, with a fake processor under a test root. */
 
 import { X509Certificate } from 'node:crypto';
 import { existsSync, readFileSync } from 'node:fs';
@@ -38,7 +38,7 @@ export const snp: Feature = {
       '--as payments': '--as ledger',
       'README.md': 'ledger.txt',
     };
-    page = guide('docs/guides/attest-sev-snp.md', { fill });
+    page = guide('docs/guides/attest-an-enclave.md', { fill }).only('AMD SEV-SNP');
     const [source] = yamlIn(page.take('1.')).attestation.hardware;
     const pinnedRoots = {
       name: 'milan',
