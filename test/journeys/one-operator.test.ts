@@ -163,6 +163,7 @@ afterAll(() => opened.disposeAsync());
 it("sets up the README's rule and its approvers with at most five commands", async () => {
   const { site } = member;
   expect(RULE_COMMANDS.length).toBeLessThanOrEqual(5);
+  expect(RULE_COMMANDS.at(-1)).toContain('--quorum');
   for (const command of RULE_COMMANDS) await site.run(command);
 
   using parent = await ParentCa.make();

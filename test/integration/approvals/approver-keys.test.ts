@@ -19,10 +19,7 @@ const commandsUnder = (page: string, heading: string): RegExpMatchArray =>
     .match(/(?<=^lastmile ).*/gm)!;
 
 const [apply] = commandsUnder('docs/guides/rotate-credentials.md', 'Approver keys');
-const [show, approve] = commandsUnder(
-  'docs/guides/rotate-credentials.md',
-  'Votes of a removed approver key',
-);
+const [show, approve] = commandsUnder('docs/guides/rotate-credentials.md', 'Votes of a removed approver key');
 
 it('replacing an approver key drops its vote from an open request, which can still be completed', async () => {
   const instance = await startInstance({

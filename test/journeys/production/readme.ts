@@ -11,8 +11,10 @@ export const [WORKLOAD_ADD] = /^lastmile workload add orders .*/m.exec(README);
 
 export const [README_RULE] = parse(blocksOf(README).find(({ language }) => language === 'yaml').text);
 
-/** The commands that enrol the rule's approvers and write the rule. */
-export const RULE_COMMANDS = commandsOf(blocksOf(README).find(({ text }) => text.includes('--quorum')).text);
+const SET_UP = commandsOf(blocksOf(README).find(({ text }) => text.includes('init --production')).text);
+
+/** The set-up's last commands, which enrol the rule's approvers and write the rule. */
+export const RULE_COMMANDS = SET_UP.slice(SET_UP.findIndex((line) => line.startsWith('lastmile client add')));
 
 /** Adds the README's rule for the workload `orders`, with one approver in each of its two teams. */
 export async function addReadmeRule(site: Site): Promise<void> {
