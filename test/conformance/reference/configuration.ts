@@ -4,7 +4,8 @@ import { z } from 'zod';
 import { configSchema } from '../../../broker/server/config/schema.ts';
 import { settingAt } from '../../../broker/server/config/setting-tree.ts';
 import { policySchema } from '../../../policy/schema/schema.ts';
-import { table } from './markdown.ts';
+import { code, table } from './markdown.ts';
+import { Repeats } from './repeats.ts';
 
 interface SchemaNode {
   readonly type?: string | readonly string[];
@@ -16,6 +17,15 @@ interface SchemaNode {
   readonly required?: readonly string[];
   readonly items?: SchemaNode;
   readonly anyOf?: readonly SchemaNode[];
+}
+
+interface Key {
+  readonly name: string;
+  readonly path: string;
+  readonly value: string;
+  readonly fallback: string;
+  readonly meaning: string;
+  readonly children: readonly Key[];
 }
 
 export const CONFIG_SCHEMA = jsonSchema(configSchema, 'lastmile.yaml');
@@ -61,7 +71,7 @@ ${keyTable(CONFIG_SCHEMA, howItChanges)}
 [Posture](../guides/reports.md#check-the-posture) fails if a key becomes weaker, or changes in no known direction. A key that an upgrade adds at its default is no drift.
 Trust files compare by the digest of their active content. Fetched bundles, JWK Sets from a URL, collateral and CRLs compare by source.
 A baseline has only digests of URL paths, queries and command arguments. Of \`environment\`, it covers the names, and the values that name a file.
-Posture ignores ports, the content of secret files and programs, and these keys:
+Posture ignores ports, the content of secret files and programs, and these keys and groups:
 
 ${ignoredKeys()}
 ## Policy
@@ -72,24 +82,21 @@ ${keyTable(POLICY_SCHEMA)}`;
 }
 
 function ignoredKeys(): string {
-  const ignored = [...describe(CONFIG_SCHEMA, '')].flatMap(([name]) => {
-    const reason = whyIgnored(name.slice(1, -1));
-    return reason === undefined ? [] : { name, reason };
-  });
+  const ignored = keysOf(CONFIG_SCHEMA, '').flatMap(ignoredIn);
   const groups = [...Map.groupBy(ignored, ({ reason }) => reason)];
   return table(
     ['Reason', 'Keys'],
-    groups.map(([reason, keys]) => [reason, keys.map(({ name }) => name).join(', ')]),
+    groups.map(([reason, keys]) => [reason, keys.map(({ path }) => code(path)).join(', ')]),
   );
 }
 
 const parentOf = (key: string): string => key.split('.').slice(0, -1).join('.');
 
-/** Posture ignores everything below an ignored group. */
-function whyIgnored(key: string): string | undefined {
-  if (key === '') return undefined;
-  const rule = settingAt(key)?.security;
-  return rule !== undefined && 'irrelevant' in rule ? rule.irrelevant : whyIgnored(parentOf(key));
+/** Posture ignores everything below an ignored group, so only the group is listed. */
+function ignoredIn({ path, children }: Key): { path: string; reason: string }[] {
+  const rule = settingAt(path)?.security;
+  if (rule !== undefined && 'irrelevant' in rule) return [{ path, reason: rule.irrelevant }];
+  return children.flatMap(ignoredIn);
 }
 
 function howItChanges(key: string): string {
@@ -104,23 +111,39 @@ function howItChanges(key: string): string {
 
 function keyTable(schema: SchemaNode, changes?: (key: string) => string): string {
   const head = ['Name', 'Value', 'Default', ...(changes === undefined ? [] : ['Change']), 'Meaning'];
-  const rows = [...describe(schema, '')].map((cells) =>
-    changes === undefined ? cells : cells.toSpliced(3, 0, changes(cells[0].slice(1, -1))),
-  );
-  return table(head, rows);
+  const cellsOf = ({ path, value, fallback }: Key) => [value, fallback, ...(changes ? [changes(path)] : [])];
+  const textOf = (key: Key): string =>
+    [key.name, ...cellsOf(key), key.meaning, ...key.children.map(textOf)].join(' ');
+  // Unrelated groups share one or two keys, such as `id` and `description`.
+  const repeats = new Repeats(3);
+  const rowsOf = (key: Key): string[][] => {
+    const { own, shared } = repeats.split(key.path, key.children, textOf);
+    const references = shared.map(
+      ([other, keys]) => `Keys as in ${code(other)}: ${keys.map(({ name }) => code(name)).join(', ')}.`,
+    );
+    return [
+      [code(key.path), ...cellsOf(key), [key.meaning, ...references].join(' ')],
+      ...own.flatMap(rowsOf),
+    ];
+  };
+  return table(head, keysOf(schema, '').flatMap(rowsOf));
 }
 
-function* describe(schema: SchemaNode, prefix: string): Generator<readonly [string, string, string, string]> {
-  for (const [name, node] of Object.entries(schema.properties ?? {})) {
+function keysOf(schema: SchemaNode, prefix: string): Key[] {
+  return Object.entries(schema.properties ?? {}).map(([name, node]) => {
     const items = node.items?.anyOf?.find(({ properties }) => properties !== undefined) ?? node.items;
     const inner = items ?? node;
     const path = `${prefix}${name}${items?.properties === undefined ? '' : '[]'}`;
-    const fallback =
-      node.default === undefined || isMapping(node) ? '' : `\`${JSON.stringify(node.default)}\``;
-    const required = schema.required?.includes(name) === true ? 'required' : fallback;
-    yield [`\`${path}\``, kind(node), required, node.description ?? inner.description ?? ''];
-    yield* describe(inner, `${path}.`);
-  }
+    const fallback = node.default === undefined || isMapping(node) ? '' : code(JSON.stringify(node.default));
+    return {
+      name,
+      path,
+      value: kind(node),
+      fallback: schema.required?.includes(name) === true ? 'required' : fallback,
+      meaning: node.description ?? inner.description ?? '',
+      children: keysOf(inner, `${path}.`),
+    };
+  });
 }
 
 const isMapping = ({ type }: SchemaNode): boolean => [type].flat().includes('object');
