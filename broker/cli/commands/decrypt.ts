@@ -16,7 +16,7 @@ import {
   RAW_OPTIONS,
   rawFields,
 } from '../input/encryption-options.ts';
-import { writeOutput } from '../input/files.ts';
+import { freedOnceWritten, writeOutput } from '../input/files.ts';
 import { callWithApproval, KEY_USE_OPTIONS } from '../input/request-options.ts';
 import { WORKLOAD } from '../runner/connections.ts';
 import { commandsOf } from '../runner/runner.ts';
@@ -55,7 +55,7 @@ export function addDecrypt(program: Command, context: CliContext): void {
     },
     async run(client, { args: { key, file }, flags }) {
       const source = await openCiphertextInput(context, file);
-      const plaintext = decrypted(context, client, key, source, flags);
+      const plaintext = freedOnceWritten(decrypted(context, client, key, source, flags));
       return { key, bytes: await writeOutput(context, flags.out, plaintext, OWNER_ONLY) };
     },
   });

@@ -9,7 +9,6 @@ import { binaryValue } from './binary-input.ts';
 
 /** The largest message that the broker accepts. */
 export const MAX_MESSAGE_BYTES = 1024 * 1024;
-const PIECE_BYTES = 1024 * 1024;
 
 /** Returns the message itself up to 1 MiB, and otherwise its locally computed digest. */
 export async function signedContent(
@@ -39,11 +38,9 @@ export function largeInputHash(algorithm: string): HashName {
 
 /** Reads the input once, into each of the hashes. */
 export async function hashAll(source: ByteSource, hashes: readonly Hash[]): Promise<void> {
-  for (;;) {
-    const piece = await source.read(PIECE_BYTES);
-    if (piece.length === 0) return;
+  await source.lendRest((piece) => {
     for (const hash of hashes) hash.update(piece);
-  }
+  });
 }
 
 /** Returns the one of `algorithms` whose digests are as long as the input, which stays unread. */

@@ -10,9 +10,10 @@ import {
 } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { PassThrough } from 'node:stream';
+import { PassThrough, Writable } from 'node:stream';
 import { expect, it, onTestFinished } from 'vitest';
-import { writeOutput } from './files.ts';
+import { FRAME_BYTES } from '../../client/envelope/frames.ts';
+import { freedOnceWritten, writeOutput } from './files.ts';
 
 /** The file `a` with the hard link `b`. */
 function linked(mode) {
@@ -61,4 +62,12 @@ it('never writes a secret into a file that others can read, and warns about its 
     ['old text', 0o640],
   ]);
   expect(String(context.stderr.read())).toContain('hard links');
+});
+
+it('frees written frames, but not the bytes that a stream still holds', async () => {
+  const frame = Buffer.alloc(FRAME_BYTES, 'a');
+  const held = [];
+  const stdout = new Writable({ write: (chunk, _encoding, done) => done(void held.push(chunk)) });
+  await writeOutput({ stdout }, '-', freedOnceWritten([frame]));
+  expect([frame.length, held.join('')]).toEqual([0, 'a'.repeat(FRAME_BYTES)]);
 });

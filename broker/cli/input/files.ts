@@ -1,12 +1,14 @@
 /** Reads and writes the files that commands use, including standard input and output. */
 
-import { type BigIntStats, constants, createReadStream, type Stats } from 'node:fs';
+import { type BigIntStats, constants, type Stats, writeFileSync } from 'node:fs';
 import { chmod, type FileHandle, open, realpath, rename, rm, stat } from 'node:fs/promises';
 import { dirname, resolve } from 'node:path';
 import { ByteSource } from '../../client/envelope/byte-source.ts';
+import { freeFrame } from '../../client/envelope/frames.ts';
 import { CliError, EXIT } from '../../common/errors/cli-error.ts';
 import { shareIfNeeded } from '../../common/fs/broker-files.ts';
 import { syncDirectory } from '../../common/fs/replace-file.ts';
+import { descriptorChunks, fileChunks, inputChunks } from '../../common/fs/reused-chunks.ts';
 import { UnfinishedFiles, uninterrupted } from '../../common/fs/unfinished-files.ts';
 import { decodePem, decodeText, InputFileError } from '../../common/text/decode.ts';
 import { readBytes } from '../../common/text/read-file.ts';
@@ -19,13 +21,23 @@ const OWNER_ONLY = 0o600;
 
 /** @param file a path, or `-` or undefined for standard input */
 export function openInput(context: CliContext, file: string | undefined): ByteSource {
-  if (file === undefined || file === '-') return new ByteSource(context.stdin);
-  return new ByteSource(readChunks(context, file));
+  if (file === undefined || file === '-') return new ByteSource(inputChunks(context.stdin));
+  return openFile(context, file);
 }
 
+/** Like `openInput`, but `-` is a name like any other. */
+export function openFile(context: CliContext, file: string): ByteSource {
+  return new ByteSource(reusedChunks(context, file));
+}
+
+/** Yields chunks that the caller may keep. `openFile` is faster. */
 export async function* readChunks(context: CliContext, file: string): AsyncGenerator<Uint8Array> {
+  for await (const chunk of reusedChunks(context, file)) yield Buffer.from(chunk);
+}
+
+async function* reusedChunks(context: CliContext, file: string): AsyncGenerator<Uint8Array> {
   try {
-    for await (const chunk of createReadStream(resolve(context.cwd, file))) yield chunk as Buffer;
+    yield* fileChunks(resolve(context.cwd, file));
   } catch (cause) {
     throw cannotRead(file, cause);
   }
@@ -133,7 +145,8 @@ async function writeDirectly(context: CliContext, path: string, content: Content
 async function writeStream(stream: CliContext['stdout'], content: Content): Promise<number> {
   let written = 0;
   for await (const piece of content) {
-    await write(stream, piece);
+    // A stream without a descriptor may keep the piece after it has called back.
+    await write(stream, 'fd' in stream ? piece : Buffer.from(piece));
     written += piece.length;
   }
   return written;
@@ -296,7 +309,16 @@ async function replaceFile(
   await syncDirectory(dirname(path));
 }
 
+/** No writer uses a piece after it has requested the next one. */
 type Content = AsyncIterable<Uint8Array> | Iterable<Uint8Array>;
+
+/** Frees each frame of an envelope, or of its plaintext, once it is written. */
+export async function* freedOnceWritten(frames: AsyncIterable<Uint8Array>): AsyncGenerator<Uint8Array> {
+  for await (const frame of frames) {
+    yield frame;
+    freeFrame(frame);
+  }
+}
 
 /** Matches the names of `temporaryIn`. */
 export const TEMPORARY_FILE_NAME: RegExp = /^\.lastmile-[0-9a-f]{12}$/;
@@ -316,7 +338,7 @@ async function withTemporary<T>(
 /** Copies `from`, from `start` to its end, to the offset `at` of `to`. */
 async function copyAt(from: FileHandle, start: number, to: FileHandle, at: number): Promise<void> {
   let offset = at;
-  for await (const piece of from.createReadStream({ start, autoClose: false })) {
+  for await (const piece of descriptorChunks(from.fd, start)) {
     await writeAt(to, piece, offset);
     offset += piece.length;
   }
@@ -331,7 +353,8 @@ async function writeAt(file: FileHandle, bytes: Uint8Array, at: number): Promise
 async function writeAll(handle: FileHandle, content: Content): Promise<number> {
   let written = 0;
   for await (const piece of content) {
-    await handle.writeFile(piece);
+    // For a frame, a trip to the thread pool costs more than the write.
+    writeFileSync(handle.fd, piece);
     written += piece.length;
   }
   return written;

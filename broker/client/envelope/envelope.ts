@@ -1,8 +1,9 @@
 /** Implements envelope encryption for data of any size, as docs/reference/ciphertext-formats.md specifies. */
 
 import { createHash, hkdfSync, randomBytes, timingSafeEqual } from 'node:crypto';
+import type { ByteSource } from './byte-source.ts';
 import { isTinkEnvelope, TINK_HINT } from './format-hint.ts';
-import { type ByteReader, EnvelopeError, openFrames, sealAllFrames, sealFrames } from './frames.ts';
+import { EnvelopeError, openFrames, sealAllFrames, sealFrames } from './frames.ts';
 import { isGuessLimited } from './guess-limit.ts';
 
 export const DATA_KEY_BYTES = 32;
@@ -89,7 +90,7 @@ export function assertAccepted(header: EnvelopeHeader, { allowAesEnvelopeV3 }: R
 }
 
 /** Returns undefined, and consumes nothing, if the input is not an envelope. @throws EnvelopeError */
-export async function readHeader(source: ByteReader): Promise<EnvelopeHeader | undefined> {
+export async function readHeader(source: ByteSource): Promise<EnvelopeHeader | undefined> {
   const magic = await source.peek(MAGIC_BYTES);
   const version = VERSIONS.find((candidate) => MAGICS[candidate].equals(magic));
   if (version === undefined) return undefined;
@@ -124,7 +125,7 @@ export async function rewrappedHeader(
 export async function* sealEnvelope(
   { envelopeVersion: version, plaintext: dataKey, wrapped }: EnvelopeKey,
   associatedData: Uint8Array,
-  plaintext: ByteReader,
+  plaintext: ByteSource,
   salt: Uint8Array = randomBytes(SALT_BYTES),
 ): AsyncGenerator<Buffer> {
   if (salt.length !== SALT_BYTES) throw new EnvelopeError('the salt is not 32 bytes long');
@@ -168,7 +169,7 @@ export function sealInMemory(
 export async function* openEnvelope(
   header: EnvelopeHeader,
   associatedData: Uint8Array,
-  source: ByteReader,
+  source: ByteSource,
   unwrap: WrappedKeyCall,
 ): AsyncGenerator<Buffer> {
   const { version, wrapped, salt, bytes } = header;
@@ -198,7 +199,7 @@ type Holds = 'value' | EnvelopeVersion;
  * @throws EnvelopeError
  */
 export async function* openCiphertext(
-  source: ByteReader,
+  source: ByteSource,
   associatedData: Uint8Array,
   settings: ReaderSettings,
   decrypt: (ciphertext: Buffer, associatedData: Uint8Array, holds: Holds) => Promise<Uint8Array>,
@@ -267,7 +268,7 @@ function isRsaCiphertext(ciphertext: Uint8Array): boolean {
   return Buffer.from('LMc1').equals(ciphertext.subarray(0, 4)) && ciphertext[6] === 2;
 }
 
-async function readField(source: ByteReader, size: number): Promise<Buffer> {
+async function readField(source: ByteSource, size: number): Promise<Buffer> {
   const field = await source.read(size);
   if (field.length !== size) throw new EnvelopeError('the file ends within its header');
   return field;

@@ -1,6 +1,7 @@
 /** Encrypts a stream as the AES-GCM frames of an envelope. */
 
 import { createCipheriv, createDecipheriv } from 'node:crypto';
+import type { ByteSource } from './byte-source.ts';
 
 export const FRAME_BYTES = 65_536;
 const TAG_BYTES = 16;
@@ -11,24 +12,37 @@ export class EnvelopeError extends Error {
   override readonly name: string = 'EnvelopeError';
 }
 
-/** Both methods return fewer than `size` bytes only at the end of the stream. `peek` consumes nothing. */
-export interface ByteReader {
-  read(size: number): Promise<Buffer>;
-  peek(size: number): Promise<Buffer>;
+/** @param key must never encrypt anything else, because the nonces are counters */
+export function sealFrames(key: Uint8Array, bound: Buffer, plaintext: ByteSource): AsyncGenerator<Buffer> {
+  return mapFrames(plaintext, FRAME_BYTES, (piece, index, isLast) => {
+    const parts = sealFrame(key, bound, piece, index, isLast);
+    const frame = Buffer.concat(parts);
+    for (const part of parts) freeFrame(part);
+    return frame;
+  });
 }
 
-/** @param key must never encrypt anything else, because the nonces are counters */
-export async function* sealFrames(
-  key: Uint8Array,
-  bound: Buffer,
-  plaintext: ByteReader,
+async function* mapFrames(
+  source: ByteSource,
+  size: number,
+  convert: (piece: Buffer, index: number, isLast: boolean) => Buffer,
 ): AsyncGenerator<Buffer> {
-  for (let index = 0; ; index++) {
-    const piece = await plaintext.read(FRAME_BYTES);
-    const isLast = (await plaintext.peek(1)).length === 0;
-    yield Buffer.concat(sealFrame(key, bound, piece, index, isLast));
-    if (isLast) return;
+  let hasEnded = false;
+  for (let index = 0; !hasEnded; index++) {
+    yield await source.lend(size, (piece, isLast) => {
+      hasEnded = isLast;
+      return convert(piece, index, isLast);
+    });
   }
+}
+
+/**
+ * Frees a full frame, which becomes empty, so only its sole owner may call this. A cipher allocates all of its
+ * output, and collecting that as garbage costs more than the encryption.
+ */
+export function freeFrame({ buffer, length }: Uint8Array): void {
+  const ownsMemory = buffer instanceof ArrayBuffer && buffer.byteLength === length;
+  if (ownsMemory && length >= FRAME_BYTES) buffer.transfer(0);
 }
 
 /** Like `sealFrames`, for a plaintext in memory. Returns the parts of all frames. */
@@ -55,18 +69,11 @@ function sealFrame(
 }
 
 /** @throws EnvelopeError */
-export async function* openFrames(
-  key: Uint8Array,
-  bound: Buffer,
-  source: ByteReader,
-): AsyncGenerator<Buffer> {
-  for (let index = 0; ; index++) {
-    const frame = await source.read(FRAME_BYTES + TAG_BYTES);
-    const isLast = (await source.peek(1)).length === 0;
+export function openFrames(key: Uint8Array, bound: Buffer, source: ByteSource): AsyncGenerator<Buffer> {
+  return mapFrames(source, FRAME_BYTES + TAG_BYTES, (frame, index, isLast) => {
     if (frame.length < TAG_BYTES) throw new EnvelopeError('the file is truncated');
-    yield openFrame(key, bound, frame, index, isLast);
-    if (isLast) return;
-  }
+    return openFrame(key, bound, frame, index, isLast);
+  });
 }
 
 function openFrame(key: Uint8Array, bound: Buffer, frame: Buffer, index: number, isLast: boolean): Buffer {

@@ -13,7 +13,7 @@ import {
   encryptionContextOptions,
   newAssociatedData,
 } from '../../input/encryption-options.ts';
-import { openInput, writeOutput } from '../../input/files.ts';
+import { freedOnceWritten, openInput, writeOutput } from '../../input/files.ts';
 import { KEY_VERSION } from '../../input/key-options.ts';
 import { callWithApproval, KEY_USE_OPTIONS } from '../../input/request-options.ts';
 import { WORKLOAD } from '../../runner/connections.ts';
@@ -107,7 +107,8 @@ async function encryptTo(
   );
   try {
     const { envelopeVersion, version, log } = dataKey;
-    const bytes = await writeOutput(context, flags.out, sealEnvelope(dataKey, input.associatedData, source));
+    const envelope = freedOnceWritten(sealEnvelope(dataKey, input.associatedData, source));
+    const bytes = await writeOutput(context, flags.out, envelope);
     return { format: `lastmile-envelope-v${envelopeVersion}`, version, log, bytes };
   } finally {
     dataKey.plaintext.fill(0);

@@ -7,6 +7,7 @@ import { EnvelopeError } from '../../../client/envelope/frames.ts';
 import { isGuessLimited } from '../../../client/envelope/guess-limit.ts';
 import { LastmileError } from '../../../client/transport/errors.ts';
 import { followUp, generateEnvelopeKey } from '../../input/data-key.ts';
+import { freedOnceWritten } from '../../input/files.ts';
 import { callWithApproval } from '../../input/request-options.ts';
 import { ignoreRejection } from './re-encrypt-context.ts';
 import type { ReEncryptRun, StoredInput } from './re-encrypt-run.ts';
@@ -37,7 +38,7 @@ export class NewDataKey {
       this.#decrypt({ ...this.#input, ciphertext, associatedData }),
     );
     try {
-      yield* this.#seal(new ByteSource(plaintext), header);
+      yield* this.#seal(new ByteSource(freedOnceWritten(plaintext)), header);
     } finally {
       await plaintext.return(undefined);
     }

@@ -10,11 +10,12 @@ import {
   rewrappedHeader,
 } from '../../../client/envelope/envelope.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
+import { descriptorChunks } from '../../../common/fs/reused-chunks.ts';
 import { parseCiphertext } from '../../../keys/ciphertext.ts';
 import { isCiphertextAsText } from '../../input/binary-input.ts';
 import { ignoreTooLong } from '../../input/data-key.ts';
 import { authenticatedFields, rawFields } from '../../input/encryption-options.ts';
-import { replaceContent, replaceFileHeader } from '../../input/files.ts';
+import { freedOnceWritten, replaceContent, replaceFileHeader } from '../../input/files.ts';
 import { printable, write } from '../../shared/output.ts';
 import { NewDataKey } from './new-data-key.ts';
 import type { ProgressFile } from './progress-file.ts';
@@ -148,25 +149,12 @@ async function replaceDataKey(files: FileRun, path: string): Promise<Outcome> {
   const isDone = isActive && !needsVersion4 && progress?.has(header.wrapped) === true;
   if (isDone && !promisesContext(run.flags, input)) return 'upToDate';
   const replacement = new NewDataKey(run, itemName(path, header.wrapped), input);
-  const content = replacement.fromEnvelope(header, new ByteSource(chunksFrom(file, length)));
-  await replaceContent({ path, file, before }, content, async () => {
+  const content = replacement.fromEnvelope(header, new ByteSource(descriptorChunks(file.fd, length)));
+  await replaceContent({ path, file, before }, freedOnceWritten(content), async () => {
     await replacement.discardOld();
     await progress?.add(replacement.made.wrapped);
   });
   return 'reEncrypted';
-}
-
-/** Unlike a read stream, it leaves no read pending when its consumer fails. */
-async function* chunksFrom(file: FileHandle, start: number): AsyncGenerator<Uint8Array> {
-  for (let position = start; ;) {
-    const { buffer, bytesRead } = await file.read({
-      buffer: Buffer.allocUnsafe(MAX_CIPHERTEXT_BYTES),
-      position,
-    });
-    if (bytesRead === 0) return;
-    position += bytesRead;
-    yield buffer.subarray(0, bytesRead);
-  }
 }
 
 /** Includes the content, so that a file that changed before a retry gets new request ids. */

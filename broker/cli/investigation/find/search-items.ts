@@ -6,6 +6,7 @@ import { ByteSource } from '../../../client/envelope/byte-source.ts';
 import { MAX_CIPHERTEXT_BYTES } from '../../../client/envelope/envelope.ts';
 import { lastmileLine } from '../../../common/command-hint.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
+import { descriptorChunks } from '../../../common/fs/reused-chunks.ts';
 import { InputFileError } from '../../../common/text/decode.ts';
 import { sha256Text } from '../../../keys/algorithms.ts';
 import { inputName, openInput, readInput, readTextInput } from '../../input/files.ts';
@@ -174,12 +175,12 @@ async function ofFile(context: CliContext, file: string): Promise<SearchItem> {
     return await withFile(context, file, (handle) => ofOpenFile(file, handle));
   }
   const kept = new KeptStream(MAX_PIPE_BYTES);
-  return await ofContent(file, openInput(context, file), kept, (chunk) => kept.add(chunk));
+  return await ofContent(file, openInput(context, file), kept, kept);
 }
 
 /** Reads a regular file of any size, as `--file` does. */
 export async function ofOpenFile(name: string, handle: FileHandle): Promise<SearchItem> {
-  const source = new ByteSource(handle.createReadStream({ start: 0, autoClose: false }));
+  const source = new ByteSource(descriptorChunks(handle.fd, 0));
   return await ofContent(name, source, await bytesAt(handle));
 }
 
@@ -191,21 +192,23 @@ async function ofContent(
   name: string,
   source: ByteSource,
   bytes: FileBytes,
-  onChunk?: (chunk: Buffer) => void,
+  kept?: KeptStream,
 ): Promise<SearchItem> {
   const hashes = HASHES.map((algorithm) => createHash(algorithm));
+  const take = (chunk: Uint8Array): void => {
+    for (const one of hashes) one.update(chunk);
+    kept?.add(Buffer.from(chunk));
+  };
   const next = async (): Promise<Buffer | undefined> => {
     const chunk = await source.read(MIB);
-    for (const one of hashes) one.update(chunk);
-    onChunk?.(chunk);
+    take(chunk);
     return chunk.length === 0 ? undefined : chunk;
   };
   const start = await source.peek(MAX_CIPHERTEXT_BYTES);
   const stored = await storedValueOf(start);
   const { rows, nulls, doubt }: StoredRows =
     stored === undefined ? await storedRowsIn(name, start, next) : {};
-  let rest = await next();
-  while (rest !== undefined) rest = await next();
+  await source.lendRest(take);
   const item = ofDigests(
     name,
     hashes.map((one) => one.digest()),

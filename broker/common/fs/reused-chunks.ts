@@ -1,0 +1,71 @@
+/**
+ * Reads files and pipes into one buffer, so a chunk is valid only until the next one is requested. Wrap the chunks in a
+ * `ByteSource`. Node's streams allocate every chunk, and collecting those costs more than hashing them.
+ */
+
+import { closeSync, fstatSync, open, read } from 'node:fs';
+import { Socket } from 'node:net';
+import type { Readable } from 'node:stream';
+import { promisify } from 'node:util';
+
+const MIN_CHUNK_BYTES = 16 << 10;
+const MAX_CHUNK_BYTES = 1 << 20;
+
+export async function* fileChunks(path: string): AsyncGenerator<Uint8Array> {
+  const fd = await promisify(open)(path, 'r');
+  // Other systems do not report the end of a named pipe to an event loop.
+  if (process.platform === 'linux' && fstatSync(fd).isFIFO()) return yield* pipeChunks(fd);
+  try {
+    yield* descriptorChunks(fd);
+  } finally {
+    closeSync(fd);
+  }
+}
+
+/** Bypasses `stdin` if it is the process's own, so nothing may have read from it. */
+export async function* inputChunks(stdin: Readable & { isTTY?: boolean }): AsyncGenerator<Uint8Array> {
+  const isOwn = 'fd' in stdin && stdin.fd === 0 && stdin.isTTY !== true;
+  if (isOwn && stdin instanceof Socket) return yield* pipeChunks(0);
+  if (isOwn && fstatSync(0).isFile()) return yield* descriptorChunks(0);
+  for await (const chunk of stdin) yield typeof chunk === 'string' ? Buffer.from(chunk) : chunk;
+}
+
+/**
+ * Leaves `fd` open, and no read pending when its consumer fails.
+ * @param start an offset; without one, it reads from the descriptor's position
+ */
+export async function* descriptorChunks(fd: number, start?: number): AsyncGenerator<Uint8Array> {
+  const status = fstatSync(fd);
+  const size = status.isFile() ? Math.max(status.size, MIN_CHUNK_BYTES) : MAX_CHUNK_BYTES;
+  const buffer = Buffer.allocUnsafeSlow(Math.min(size, MAX_CHUNK_BYTES));
+  for (let position = start ?? null; ;) {
+    const { bytesRead } = await promisify(read)(fd, buffer, 0, buffer.length, position);
+    if (bytesRead === 0) return;
+    if (position !== null) position += bytesRead;
+    yield buffer.subarray(0, bytesRead);
+  }
+}
+
+/** Closes `fd`, unless it is a standard stream. A pipe holds too little to be worth a trip to the thread pool. */
+async function* pipeChunks(fd: number): AsyncGenerator<Uint8Array> {
+  const buffer = Buffer.allocUnsafeSlow(MAX_CHUNK_BYTES);
+  let arrival = Promise.withResolvers<number>();
+  const callback = (length: number): boolean => {
+    arrival.resolve(length);
+    // Pauses the socket, which would otherwise overwrite the chunk.
+    return false;
+  };
+  const socket = new Socket({ fd, readable: true, writable: false, onread: { buffer, callback } });
+  socket.on('end', () => arrival.resolve(0)).on('error', (error) => arrival.reject(error));
+  try {
+    for (;;) {
+      socket.resume();
+      const length = await arrival.promise;
+      if (length === 0) return;
+      arrival = Promise.withResolvers();
+      yield buffer.subarray(0, length);
+    }
+  } finally {
+    socket.destroy();
+  }
+}
