@@ -26,7 +26,7 @@ const NEEDS = ['pkcs11-tool', 'p11tool', 'jarsigner', 'apksigner', 'osslsigncode
 
 /** Each tool's page and sections. test/journeys/rotation.test.ts covers Apache and the rotations. */
 const SECTIONS = {
-  openssl: ['openssl', 'Sign with OpenSSL'],
+  openssl: ['pkcs11-setup', 'Sign with OpenSSL'],
   'pkcs11-tool': ['pkcs11-setup', 'pkcs11-tool'],
   p11tool: ['pkcs11-setup', 'p11tool'],
   'ssh-keygen': ['pkcs11-setup', 'ssh-keygen'],

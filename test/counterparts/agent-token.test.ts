@@ -35,9 +35,11 @@ afterAll(async () => {
   await instance?.stop();
 });
 
-function guideWithRule(page: string, fill: Record<string, string>): Guide {
+function guideWithRule(part: 'oauth' | 'github-app', fill: Record<string, string>): Guide {
   const env = { PATH: pathWithAgent(), HOME: cwd, GIT_CONFIG_NOSYSTEM: '1', GIT_TERMINAL_PROMPT: '0' };
-  const guide = new Guide(`docs/integrations/${page}.md`, { cwd, env, fill });
+  const guide = new Guide('docs/integrations/oauth.md', { cwd, env, fill });
+  if (part === 'oauth') guide.without('Get GitHub App tokens');
+  else guide.only('Get GitHub App tokens');
   const active = readFileSync(join(instance.directory, 'policy.yaml'), 'utf8');
   writeFileSync(join(cwd, 'next.yaml'), `${active}\n${guide.take()}\n`);
   return guide;

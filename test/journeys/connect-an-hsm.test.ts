@@ -1,7 +1,7 @@
 // @module-tag slow
 
 /**
- * Runs every command of docs/guides/connect-an-hsm.md, on the token of docs/guides/try-softhsm2.md. The host has the
+ * Runs every command of docs/guides/connect-an-hsm.md, on the token of its section "Try SoftHSM2". The host has the
  * default paths, and no systemd. Each test builds on those before it.
  */
 
@@ -29,12 +29,13 @@ beforeAll(async () => {
   guide = site.guide('docs/guides/connect-an-hsm.md', {
     fill: { 'sudo ': '', '/opt/hsm/lib/libpkcs11.so': MODULE },
   });
+  guide.without('Try SoftHSM2');
 });
 
 afterAll(() => site?.remove());
 
 it('finds and tests a new SoftHSM2 token, and leaves no key on it', async () => {
-  const softHsm = site.guide('docs/guides/try-softhsm2.md');
+  const softHsm = site.guide('docs/guides/connect-an-hsm.md').only('Try SoftHSM2');
   await softHsm.follow();
   expect(softHsm.left()).toEqual([]);
   const listObjects = () => site.run("find /var/lib/softhsm/tokens -name '*.object'");

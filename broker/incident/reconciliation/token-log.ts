@@ -1,4 +1,4 @@
-/** Follows an HSM's usage log, which has one line per key use (see docs/reference/usage-log.md). */
+/** Follows an HSM's usage log, which has one line per key use (see docs/guides/reconcile.md). */
 
 import { hash } from 'node:crypto';
 import { constants, type FileHandle, open } from 'node:fs/promises';

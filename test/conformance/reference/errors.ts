@@ -76,14 +76,6 @@ ${table(
 ${REASONS.filter(isTransient).map(code).join(', ')} and a rate limit that will refill are transient. If \`performed\` is \`no\`, they
 carry \`google.rpc.RetryInfo\` and the \`grpc-retry-pushback-ms\` trailer. No other error does.
 
-A stock gRPC retry policy for RESOURCE_EXHAUSTED and UNAVAILABLE honours that delay. It also retries requests that may have used the
-key, so give every request a \`request_id\`. The SDK does both.
-
-## TLS handshake failures
-
-TLS cannot carry a reason, so a stock client sees a rejected certificate as UNAVAILABLE, unless it has only expired.
-The SDK inspects its own certificate and reports
-the rule that it breaks. The broker's operational log records the rule, the certificate's SHA-256, its claimed SPIFFE ID and the peer
-address. \`lastmile status\` and the audit log count rejections by rule.
+The [gRPC API](api.md#retries-and-keepalive) has a retry policy for stock clients, which honours that delay, and explains [TLS handshake failures](api.md#tls-handshake-failures).
 `;
 }

@@ -14,7 +14,7 @@ import { send } from './http.ts';
 
 abstract class CertifiedConsumer extends Consumer {
   readonly creates = { 'release-ec': SIGNING };
-  override readonly page = 'pkcs11-rotation';
+  override readonly page = 'pkcs11';
   override readonly needsRollout = true;
 
   /** Returns the set-up guide, whose next block requests the first certificate. */

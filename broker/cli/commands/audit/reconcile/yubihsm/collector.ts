@@ -1,4 +1,4 @@
-/** Turns readings of a YubiHSM 2's log into the lines of a usage log (see docs/reference/usage-log.md). */
+/** Turns readings of a YubiHSM 2's log into the lines of a usage log (see docs/guides/reconcile.md). */
 
 import { CliError, EXIT } from '../../../../../common/errors/cli-error.ts';
 import { entriesAfter, keyUseOf, type LogEntry, missingAuditLevels, PERMANENT } from './device-log.ts';
