@@ -1,4 +1,15 @@
-/** Chooses the tests that check a change at once, and the slower ones that also cover it. */
+/**
+ * Chooses the tests that check a change at once, and the slower ones that also cover it.
+ *
+ * - A source file runs the `unit` tests in its folder, its own test, the unit tests that import it directly, and the
+ *   rules for layout, imports and exports. The tests of its feature and its other direct importers cover it.
+ * - A page runs the unit tests that name it or read every page. The other tests that name it cover it.
+ * - A script or data file runs the unit tests that name it. The tests of its feature, and the others that name it,
+ *   cover it.
+ * - A test runs if it is in the basic tier, and otherwise covers itself.
+ * - A test's helper runs the unit tests that use it, and its other users cover it. For `test/fakes/`, only direct
+ *   imports count.
+ */
 
 import { posix } from 'node:path';
 import { featuresOf, hasTopic } from './features.ts';

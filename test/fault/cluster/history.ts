@@ -1,4 +1,17 @@
-/** The history that clients and logs observed in a cluster, and pure checks of its invariants. */
+/**
+ * The history that clients and logs observed in a cluster, and pure checks of its invariants.
+ *
+ * - No limit of any size, budget, guard or approval releases more distinct contents than it allows. A content is
+ *   the signed part of a JWT or certificate, a generated value, or else the caller's input.
+ * - Retries: Each further content of a request has an entry with `charges` and no `repeats`. While its record is
+ *   kept, a request gets one content and spends once.
+ * - Spends that gave nothing: No budget, approval or unique value is spent, unless a try can have used the key or
+ *   left a write unacknowledged.
+ * - Audit entries: The entry that a response cites is that of a result, and has the result's digests and serial
+ *   number.
+ *
+ * The checks do not look for wasted capacity in rate limit windows.
+ */
 
 import type { Operation } from '../../../policy/operations.ts';
 

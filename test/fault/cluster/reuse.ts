@@ -1,4 +1,10 @@
-/** Clients that try to escape their rules by reusing request IDs, for every operation. */
+/**
+ * Clients that try to escape their rules by reusing request IDs, for every operation.
+ *
+ * They send every operation under a budget and, except for `claim-key`, under a small and a large rate limit. They
+ * also ask for JWTs, and for X.509 and SSH certificates, under guards, approvals and ordinary rules. They send old
+ * IDs again at the same member, at another, at two at once, and with other content.
+ */
 
 import { randomBytes } from 'node:crypto';
 import { join } from 'node:path';

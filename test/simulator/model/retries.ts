@@ -1,4 +1,16 @@
-/** Tells which tries of a request the deployment must recognise, and what each try released or may have spent. */
+/**
+ * Tells which tries of a request the deployment must recognise, and what each try released or may have spent.
+ *
+ * A retry counts again in these cases only, because the caller supplies the content of every other operation:
+ * - The signed bytes of a JWT, an X.509 certificate or an SSH certificate differ.
+ * - `Encrypt`, `GenerateDataKey`, `GenerateRandom` or `ClaimKey` returns another ciphertext, key or random value.
+ * - `Decrypt` tests a guess under a limit on guesses.
+ *
+ * A result counts in the period of the first try that may have paid for it. While the deployment must remember a
+ * request, a retry must get the same content, no limit may refuse it, and no HSM may sign a stored certificate
+ * again. A try explains a later `RATE_LIMITED`, or a use that `policy limits` shows of a lifetime budget, only if it
+ * may have used the key or its broker lost the database while it ran.
+ */
 
 import type { Model } from './model.ts';
 import { hasSucceeded, mayHaveSpent, type Use } from './outcome.ts';
