@@ -24,7 +24,8 @@ let guide: Guide;
 beforeAll(async () => {
   instance = await startInstance();
   const cwd = instance.directory;
-  guide = new Guide('docs/integrations/openbao.md', { cwd, env: { LASTMILE_INSTANCE: cwd } });
+  guide = new Guide('docs/integrations/vault-clients.md', { cwd, env: { LASTMILE_INSTANCE: cwd } });
+  guide.only('Keep OpenBao');
   await guide.run('lastmile policy show --out next.yaml');
   await appendFile(join(cwd, 'next.yaml'), guide.take('1.').replace('rules:', ''));
   await guide.next('1.');

@@ -51,7 +51,7 @@ beforeAll(async () => {
     P12_PASSWORD: 'test',
   };
   reader = { cwd, env };
-  adoption = new Guide('docs/guides/adopt-an-hsm.md', reader);
+  adoption = new Guide('docs/guides/import-keys.md', reader).only('Adopt an HSM');
   await shell(`${P11} --keypairgen --key-type rsa:2048 --id c001 --label 'Code Signing'
 ${P11} --keygen --key-type AES:32 --id c002 --label 'backup key' --extractable --sensitive
 openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -noenc -keyout old.key -subj /CN=old -out old.crt
@@ -104,6 +104,7 @@ it('`inventory --adopt` needs confirmation, leaves the HSM key unchanged, and ca
 it('imports a PKCS#12 key as the guide says, and leaves no temporary key', async () => {
   await shell('openssl pkcs12 -export -inkey old.key -in old.crt -passout env:P12_PASSWORD -out key.p12');
   const guide = new Guide('docs/guides/import-keys.md', reader)
+    .without('Adopt an HSM')
     .without('Adopt a key')
     .without('Preview narrowing')
     .without('Unverified attributes');
