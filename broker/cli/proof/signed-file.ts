@@ -1,8 +1,9 @@
 /** Verifies the signature of a file, which it hashes in the same pass, or of a digest. It needs no add-on. */
 
-import { constants, createHash, createVerify, type KeyObject, verify } from 'node:crypto';
+import { constants, createHash, createVerify, getFips, type KeyObject, verify } from 'node:crypto';
 import {
   CURVE_FACTS,
+  type HashName,
   ML_DSA_FACTS,
   SCHEMES,
   type SignatureAlgorithm,
@@ -24,7 +25,8 @@ export interface SignedFile {
 
 type Verified = Omit<SignedFile, 'signatureDigest'> | undefined;
 
-const PIECE_BYTES = 1024 * 1024;
+/** Above this size, loading the curves costs less than hashing the file again for each key. */
+const LARGE_FILE_BYTES = 32 << 20;
 
 /** Returns undefined unless one of `keys` signed the file. An ECDSA signature may be DER or r‖s. */
 export async function verifySignedFile(
@@ -50,16 +52,25 @@ async function verifyContent(
   keys: readonly KeyObject[],
 ): Promise<Verified> {
   if ('digest' in file) {
-    // The curves take time to load, and a file does not need them.
-    const { signerOfDigest } = await import('./signed-digest.ts');
-    const signer = signerOfDigest(file, signature, algorithm, keys);
+    const signer = await signerOf(file, signature, algorithm, keys);
     return (
       signer && { signer, digest: file.digest, sha256: file.hash === 'sha256' ? file.digest : undefined }
     );
   }
   const { hash } = FACTS[algorithm];
   if (hash === undefined) return await verifyWhole(file, signature, keys);
-  return await verifyHashed(file, signature, keys, { hash, isPss: SCHEMES[algorithm].scheme === 'pss' });
+  return await verifyHashed(file, signature, keys, { hash, algorithm });
+}
+
+async function signerOf(
+  digest: GivenDigest,
+  signature: Uint8Array,
+  algorithm: SignatureAlgorithm,
+  keys: readonly KeyObject[],
+): Promise<KeyObject | undefined> {
+  // The curves take time to load, and a small file does not need them.
+  const { signerOfDigest } = await import('./signed-digest.ts');
+  return signerOfDigest(digest, signature, algorithm, keys);
 }
 
 function suits(key: KeyObject, algorithm: SignatureAlgorithm): boolean {
@@ -96,19 +107,29 @@ async function verifyHashed(
   file: ByteSource,
   signature: Uint8Array,
   keys: readonly KeyObject[],
-  { hash, isPss }: { readonly hash: string; readonly isPss: boolean },
+  { hash, algorithm }: { readonly hash: HashName; readonly algorithm: SignatureAlgorithm },
 ): Promise<Verified> {
-  const plain = createHash('sha256');
   const own = createHash(hash);
+  const plain = hash === 'sha256' ? undefined : createHash('sha256');
   const checks = keys.map((key) => ({ key, verifier: createVerify(hash) }));
-  for (let piece = await file.read(PIECE_BYTES); piece.length > 0; piece = await file.read(PIECE_BYTES)) {
-    plain.update(piece);
+  // In FIPS mode, only OpenSSL may verify, and it takes no digest.
+  const limit = getFips() === 1 ? Infinity : LARGE_FILE_BYTES;
+  let size = 0;
+  await file.lendRest((piece) => {
     own.update(piece);
+    plain?.update(piece);
+    size += piece.length;
+    if (size > limit) return;
     for (const { verifier } of checks) verifier.update(piece);
-  }
-  const options = isPss
-    ? { padding: constants.RSA_PKCS1_PSS_PADDING, saltLength: constants.RSA_PSS_SALTLEN_DIGEST }
-    : { dsaEncoding: 'ieee-p1363' as const };
-  const valid = checks.find(({ key, verifier }) => verifier.verify({ key, ...options }, signature));
-  return valid && { signer: valid.key, digest: own.digest(), sha256: plain.digest() };
+  });
+  const digest = own.digest();
+  const options =
+    SCHEMES[algorithm].scheme === 'pss'
+      ? { padding: constants.RSA_PKCS1_PSS_PADDING, saltLength: constants.RSA_PSS_SALTLEN_DIGEST }
+      : { dsaEncoding: 'ieee-p1363' as const };
+  const signer =
+    size > limit
+      ? await signerOf({ hash, digest }, signature, algorithm, keys)
+      : checks.find(({ key, verifier }) => verifier.verify({ key, ...options }, signature))?.key;
+  return signer && { signer, digest, sha256: plain?.digest() ?? digest };
 }
