@@ -1,5 +1,5 @@
 /**
- * Reads files and pipes into one buffer, so a chunk is valid only until the next one is requested. Wrap the chunks in a
+ * Reads files and pipes into one buffer, so a chunk is valid only until the next one is requested. To keep bytes, use a
  * `ByteSource`. Node's streams allocate every chunk, and collecting those costs more than hashing them.
  */
 
@@ -11,7 +11,7 @@ import { promisify } from 'node:util';
 const MIN_CHUNK_BYTES = 16 << 10;
 const MAX_CHUNK_BYTES = 1 << 20;
 
-export async function* fileChunks(path: string): AsyncGenerator<Uint8Array> {
+export async function* fileChunks(path: string): AsyncGenerator<Buffer> {
   const fd = await promisify(open)(path, 'r');
   // Other systems do not report the end of a named pipe to an event loop.
   if (process.platform === 'linux' && fstatSync(fd).isFIFO()) return yield* pipeChunks(fd);
@@ -23,7 +23,7 @@ export async function* fileChunks(path: string): AsyncGenerator<Uint8Array> {
 }
 
 /** Bypasses `stdin` if it is the process's own, so nothing may have read from it. */
-export async function* inputChunks(stdin: Readable & { isTTY?: boolean }): AsyncGenerator<Uint8Array> {
+export async function* inputChunks(stdin: Readable & { isTTY?: boolean }): AsyncGenerator<Buffer> {
   const isOwn = 'fd' in stdin && stdin.fd === 0 && stdin.isTTY !== true;
   if (isOwn && stdin instanceof Socket) return yield* pipeChunks(0);
   if (isOwn && fstatSync(0).isFile()) return yield* descriptorChunks(0);
@@ -34,7 +34,7 @@ export async function* inputChunks(stdin: Readable & { isTTY?: boolean }): Async
  * Leaves `fd` open, and no read pending when its consumer fails.
  * @param start an offset; without one, it reads from the descriptor's position
  */
-export async function* descriptorChunks(fd: number, start?: number): AsyncGenerator<Uint8Array> {
+export async function* descriptorChunks(fd: number, start?: number): AsyncGenerator<Buffer> {
   const status = fstatSync(fd);
   const size = status.isFile() ? Math.max(status.size, MIN_CHUNK_BYTES) : MAX_CHUNK_BYTES;
   const buffer = Buffer.allocUnsafeSlow(Math.min(size, MAX_CHUNK_BYTES));
@@ -47,7 +47,7 @@ export async function* descriptorChunks(fd: number, start?: number): AsyncGenera
 }
 
 /** Closes `fd`, unless it is a standard stream. A pipe holds too little to be worth a trip to the thread pool. */
-async function* pipeChunks(fd: number): AsyncGenerator<Uint8Array> {
+async function* pipeChunks(fd: number): AsyncGenerator<Buffer> {
   const buffer = Buffer.allocUnsafeSlow(MAX_CHUNK_BYTES);
   let arrival = Promise.withResolvers<number>();
   const callback = (length: number): boolean => {

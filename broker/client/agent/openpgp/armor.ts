@@ -1,11 +1,8 @@
-/** Reads and writes OpenPGP's text forms: ASCII armor and clear-signed text (RFC 9580, sections 6 and 7). */
+/** Reads and writes OpenPGP's ASCII armor (RFC 9580, section 6). */
 
 import { pastedPemBlocks } from '../../../common/text/pem.ts';
 import { uint } from '../../../proto/openpgp-format.ts';
 import { type Packet, readPackets, writePackets } from './packets.ts';
-
-/** GnuPG cannot verify lines of about 20,000 bytes. */
-const MAX_LINE_BYTES = 19_000;
 
 /** Includes the optional CRC-24, without which rpm and older GnuPG reject a block. */
 export function armor(label: 'SIGNATURE' | 'PUBLIC KEY BLOCK', packets: readonly Packet[]): string {
@@ -47,22 +44,4 @@ export function dearmor(text: string, { complete = false } = {}): Packet[] {
       throw new Error(`the ${label} does not match its checksum: copy it again`);
     return readPackets(bytes);
   });
-}
-
-/** Returns the bytes that a clear signature covers: CRLF between lines, and no blanks at their ends. */
-export function canonicalText(latin1: string): Buffer {
-  const lines = latin1.replace(/\n$/, '').split('\n');
-  return Buffer.from(lines.map((line) => line.replace(/(?<![ \t\r])[ \t\r]+$/, '')).join('\r\n'), 'latin1');
-}
-
-/** Returns what precedes the signature block, in Latin-1. @throws Error for text that verifiers disagree about */
-export function clearText(canonical: Buffer, hash: string): string {
-  const lines = canonical.toString('latin1').split('\r\n');
-  const at = lines.findIndex((line) => line.length > MAX_LINE_BYTES || /[\0\r]/.test(line));
-  if (at >= 0)
-    throw new Error(
-      `cannot clear-sign line ${at + 1}, which has a NUL, a lone carriage return or over ${MAX_LINE_BYTES} bytes: use a detached signature`,
-    );
-  const escaped = lines.map((line) => line.replace(/^(?=-|From )/, '- '));
-  return `-----BEGIN PGP SIGNED MESSAGE-----\nHash: ${hash}\n\n${escaped.join('\n')}\n`;
 }

@@ -3,7 +3,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterAll, expect, test } from 'vitest';
 import { fingerprint, mpi } from '../../../proto/openpgp-format.ts';
-import { canonicalText, clearText, dearmor } from './armor.ts';
+import { dearmor } from './armor.ts';
 import { agentArguments } from './gpg-arguments.ts';
 import { readPackets, writePackets } from './packets.ts';
 import { isNamed, readKeys, signingProblem } from './public-keys.ts';
@@ -95,11 +95,6 @@ test('encodes an OpenPGP multiprecision integer without leading zeros', () => {
 test.each([191, 192, 8383, 8384])('round-trips an OpenPGP packet with a body of %i bytes', (length) => {
   const packets = [{ tag: 13, body: Buffer.alloc(length) }];
   expect(readPackets(writePackets(packets))).toEqual(packets);
-});
-
-test('refuses to clear-sign text with a NUL, a bare carriage return or an overlong line', () => {
-  for (const line of ['a\0', 'a\rb', 'a'.repeat(20_000)])
-    expect(() => clearText(canonicalText(`ok\n${line}`), 'SHA256')).toThrow('line 2');
 });
 
 test('lastmile-gpg writes the armored signature of FILE to FILE.asc by default, as gpg does', () => {
