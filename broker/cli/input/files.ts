@@ -1,12 +1,21 @@
 /** Reads and writes the files that commands use, including standard input and output. */
 
-import { type BigIntStats, constants, type Stats, writeFileSync } from 'node:fs';
-import { chmod, type FileHandle, open, realpath, rename, rm, stat } from 'node:fs/promises';
+import {
+  type BigIntStats,
+  constants,
+  fstatSync,
+  rmSync,
+  type Stats,
+  writeFileSync,
+  writeSync,
+} from 'node:fs';
+import { chmod, type FileHandle, open, realpath, rename, stat } from 'node:fs/promises';
 import { dirname, resolve } from 'node:path';
 import { ByteSource } from '../../client/envelope/byte-source.ts';
 import { freeFrame } from '../../client/envelope/frames.ts';
 import { CliError, EXIT } from '../../common/errors/cli-error.ts';
 import { shareIfNeeded } from '../../common/fs/broker-files.ts';
+import { groupCommit } from '../../common/fs/group-commit.ts';
 import { syncDirectory } from '../../common/fs/replace-file.ts';
 import { descriptorChunks, fileChunks, inputChunks } from '../../common/fs/reused-chunks.ts';
 import { UnfinishedFiles, uninterrupted } from '../../common/fs/unfinished-files.ts';
@@ -233,19 +242,19 @@ interface HeaderReplacement {
  */
 export async function replaceFileHeader(
   path: string,
-  look: (file: FileHandle) => Promise<HeaderReplacement | undefined>,
+  look: (file: OpenFile) => Promise<HeaderReplacement | undefined>,
 ): Promise<boolean> {
   const file = await open(path);
   try {
-    const before = await file.stat({ bigint: true });
-    const beginning = await look(file);
+    const before = fstatSync(file.fd, { bigint: true });
+    const beginning = await look({ path, file, before });
     if (beginning === undefined) return false;
     await replaceFile(
       { path, file, before },
       (written) => copyAt(file, 0, written, 0),
       async (written) => {
         const replacement = await beginning.make();
-        await writeAt(written, replacement, 0);
+        writeAt(written, replacement, 0);
         if (replacement.length !== beginning.length) {
           // The length differs if the new wrapping key is an RSA key of another size.
           await written.truncate(replacement.length);
@@ -260,7 +269,7 @@ export async function replaceFileHeader(
   }
 }
 
-interface OpenFile {
+export interface OpenFile {
   readonly path: string;
   readonly file: FileHandle;
   /** The file's status before anything was read from it. */
@@ -306,8 +315,16 @@ async function replaceFile(
     await rename(temporary, path);
   });
   // Make the rename durable, because the old key version may be destroyed once this reports success.
-  await syncDirectory(dirname(path));
+  await syncRenameIn(dirname(path));
 }
+
+/** Concurrent renames in a directory share one sync, which starts after all of them. */
+const syncRenameIn = groupCommit(async (directories: readonly string[]) => {
+  const syncs = new Map<string, Promise<void>>();
+  const results = directories.map((directory) => syncs.getOrInsertComputed(directory, syncDirectory));
+  await Promise.allSettled(results);
+  return results;
+});
 
 /** No writer uses a piece after it has requested the next one. */
 type Content = AsyncIterable<Uint8Array> | Iterable<Uint8Array>;
@@ -332,22 +349,21 @@ async function withTemporary<T>(
   const temporary = temporaryIn(dirname(path));
   using unfinished = new UnfinishedFiles();
   await using handle = await unfinished.create(temporary, () => open(temporary, 'wx+', mode));
-  return await use(handle, temporary).finally(() => rm(temporary, { force: true }));
+  return await use(handle, temporary).finally(() => rmSync(temporary, { force: true }));
 }
 
 /** Copies `from`, from `start` to its end, to the offset `at` of `to`. */
 async function copyAt(from: FileHandle, start: number, to: FileHandle, at: number): Promise<void> {
   let offset = at;
   for await (const piece of descriptorChunks(from.fd, start)) {
-    await writeAt(to, piece, offset);
+    writeAt(to, piece, offset);
     offset += piece.length;
   }
 }
 
-async function writeAt(file: FileHandle, bytes: Uint8Array, at: number): Promise<void> {
+function writeAt(file: FileHandle, bytes: Uint8Array, at: number): void {
   let done = 0;
-  while (done < bytes.length)
-    done += (await file.write(bytes, done, bytes.length - done, at + done)).bytesWritten;
+  while (done < bytes.length) done += writeSync(file.fd, bytes, done, bytes.length - done, at + done);
 }
 
 async function writeAll(handle: FileHandle, content: Content): Promise<number> {

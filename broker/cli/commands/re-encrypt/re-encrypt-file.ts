@@ -1,6 +1,6 @@
 /** Re-encrypts one file in place. */
 
-import { type FileHandle, open } from 'node:fs/promises';
+import { open } from 'node:fs/promises';
 import type { ReEncryptInput } from '../../../client/client.ts';
 import { ByteSource } from '../../../client/envelope/byte-source.ts';
 import {
@@ -15,7 +15,7 @@ import { parseCiphertext } from '../../../keys/ciphertext.ts';
 import { isCiphertextAsText } from '../../input/binary-input.ts';
 import { ignoreTooLong } from '../../input/data-key.ts';
 import { authenticatedFields, rawFields } from '../../input/encryption-options.ts';
-import { freedOnceWritten, replaceContent, replaceFileHeader } from '../../input/files.ts';
+import { freedOnceWritten, type OpenFile, replaceContent, replaceFileHeader } from '../../input/files.ts';
 import { printable, write } from '../../shared/output.ts';
 import { NewDataKey } from './new-data-key.ts';
 import type { ProgressFile } from './progress-file.ts';
@@ -74,9 +74,10 @@ async function isUpToDate(run: ReEncryptRun, { input, header, isActive }: Stored
 /** Returns undefined if the file is no ciphertext, or belongs to a key other than `--key`. */
 async function readStored(
   { run: { flags }, active }: FileRun,
-  file: FileHandle,
+  { file, before: { size } }: OpenFile,
 ): Promise<Stored | undefined> {
-  const { buffer, bytesRead } = await file.read(Buffer.alloc(MAX_CIPHERTEXT_BYTES + 1), 0, null, 0);
+  const room = Buffer.alloc(Math.min(Number(size), MAX_CIPHERTEXT_BYTES) + 1);
+  const { buffer, bytesRead } = await file.read(room, 0, null, 0);
   const start = buffer.subarray(0, bytesRead);
   const header = await readHeader(ByteSource.of(start));
   const ciphertext = header?.wrapped ?? start;
@@ -142,7 +143,7 @@ async function replaceDataKey(files: FileRun, path: string): Promise<Outcome> {
   const { run, progress } = files;
   await using file = await open(path);
   const before = await file.stat({ bigint: true });
-  const stored = await readStored(files, file);
+  const stored = await readStored(files, { path, file, before });
   if (stored?.header === undefined) return 'others';
   const { input, header, isActive, length } = stored;
   const needsVersion4 = header.version === 2 && run.aesVersionAfter(header) === 4;
