@@ -41,8 +41,6 @@ export class DataKeys {
   readonly #ownsCache: boolean;
   /** Delegated clients share the cache's capacity, and this prefix keeps their keys apart. */
   readonly #prefix = randomUUID();
-  /** An approval is for one use, so these keys are never cached again. */
-  readonly #needApproval = new Set<string>();
   /** The newest envelope version that each key supported when it was looked up. */
   readonly #newest: Map<string, SaltedVersion>;
   readonly #runningLookUps = new Map<string, Promise<SaltedVersion>>();
@@ -133,8 +131,7 @@ export class DataKeys {
       plaintext.fill(0);
       throw problem;
     }
-    // A broker that has not logged the key as shared would count its envelopes wrongly.
-    return { plaintext, wrapped, version, envelopeVersion, isShared: shared && response.shared };
+    return { plaintext, wrapped, version, envelopeVersion, isShared: shared && response.cacheable };
   }
 
   /**
@@ -151,13 +148,13 @@ export class DataKeys {
     const use = `open ${envelopeVersion} ${wrapped.toString('base64')}`;
     return this.#cached(use, scope, options, async (isShared, call) => {
       const label = wrappingAssociatedData(envelopeVersion);
-      const { plaintext, version } = await this.decrypt(scope, wrapped, label, call);
+      const { plaintext, version, cacheable } = await this.decrypt(scope, wrapped, label, call);
       return {
         plaintext,
         wrapped: new Uint8Array(),
         version,
         envelopeVersion,
-        isShared: isShared && plaintext.length === DATA_KEY_BYTES,
+        isShared: isShared && cacheable && plaintext.length === DATA_KEY_BYTES,
       };
     });
   }
@@ -168,7 +165,7 @@ export class DataKeys {
     ciphertext: Uint8Array,
     associatedData: Uint8Array,
     options: CallOptions,
-  ): Promise<{ readonly plaintext: Uint8Array; readonly version: number }> {
+  ): Promise<{ readonly plaintext: Uint8Array; readonly version: number; readonly cacheable: boolean }> {
     const method = isGuessLimited(ciphertext) ? RECOVER : DECRYPT;
     const response = this.#transport.unary(method, { ...scope, ciphertext, associatedData }, options);
     return withFormatHint(response, ciphertext).catch(explainDenial('open'));
@@ -194,22 +191,15 @@ export class DataKeys {
     if (this.#isClosed) throw clientClosed();
     if (options.signal?.aborted) throw cancelled(options.signal, 'no');
     const cache = this.#cache;
-    const isSingleUse = options.waitForApproval || options.emergency || this.#needApproval.has(scope.key);
-    if (cache === undefined || isSingleUse) return await fetch(false, options);
+    if (cache === undefined || options.waitForApproval || options.emergency)
+      return await fetch(false, options);
     const pairs = Object.entries(scope.encryptionContext).sort(([a], [b]) => (a < b ? -1 : 1));
     // Rules can require a request context, so a call with another one must not inherit the decision.
     const id = this.#prefix + JSON.stringify([use, scope.key, pairs, this.#transport.contextField(options)]);
     const context = this.#transport.callContext(options);
-    try {
-      return await cache.get(id, context, (isShared) =>
-        fetch(isShared && !this.#isClosed, withTimeLeft(options, context)),
-      );
-    } catch (error) {
-      if (error instanceof LastmileError && error.reason === 'APPROVAL_REQUIRED') {
-        this.#needApproval.add(scope.key);
-      }
-      throw error;
-    }
+    return await cache.get(id, context, (isShared) =>
+      fetch(isShared && !this.#isClosed, withTimeLeft(options, context)),
+    );
   }
 }
 

@@ -1,4 +1,5 @@
 import { randomBytes } from 'node:crypto';
+import { readFileSync } from 'node:fs';
 import { Readable } from 'node:stream';
 import { buffer } from 'node:stream/consumers';
 import { describe, expect, it } from 'vitest';
@@ -22,7 +23,8 @@ function setUp(limits?, settings = {}) {
   const clock = { now: 0, wall: 0 };
   const broker = {
     prefix: Buffer.from('wrapped'),
-    knowsShared: true,
+    /** See deploy/clients/data-key-cache.json. */
+    mode: 'plain',
     lookUps: 0,
     before: undefined,
     beforeLookUp: undefined,
@@ -40,6 +42,7 @@ function setUp(limits?, settings = {}) {
     }
     broker.requests.push({ ...request, chargesRetries: method.chargesRetries });
     await broker.before?.(options);
+    if (broker.mode === 'POLICY_DENIED') throw new LastmileError(broker.mode, '', { performed: 'no' });
     if (isRsa && request.associatedData.length > 0) throw invalidRequest('RSA has no associated data');
     const plaintext = request.ciphertext ? Buffer.from(request.ciphertext.subarray(7)) : randomBytes(32);
     broker.keys.push(plaintext);
@@ -50,7 +53,8 @@ function setUp(limits?, settings = {}) {
       ciphertext: wrapped,
       version: 3,
       log: {},
-      shared: broker.knowsShared && request.shared,
+      shared: broker.mode !== 'quorum' && request.shared,
+      cacheable: broker.mode === 'plain' && request.shared !== false,
     };
   };
   transport.withRoutes = () => transport;
@@ -282,6 +286,40 @@ describe('without the cache', () => {
 });
 
 describe('with the cache', () => {
+  const { cases } = JSON.parse(
+    readFileSync(new URL('../../deploy/clients/data-key-cache.json', import.meta.url), 'utf8'),
+  );
+
+  it.each(cases)('$name', async ({ steps }) => {
+    const { client, broker, clock } = setUp({ maxUses: 4 }, { allowAesEnvelopeV3: true });
+    const sealed = [];
+    async function call(step, row) {
+      const encryptionContext = step.rows ? { row: `${row}` } : step.encryptionContext;
+      const input = { key: step.key ?? key, encryptionContext };
+      const options = { waitForApproval: step.waitForApproval, context: { ticket: step.ticket } };
+      if (step.call === 'seal') {
+        sealed.push((await client.seal({ ...input, plaintext: 'x' }, options)).ciphertext);
+        return;
+      }
+      const ciphertext = Buffer.from(sealed[step.value ?? 0]);
+      if (step.envelopeVersion) ciphertext.write(`${step.envelopeVersion}`, 19);
+      expect(text(await client.open({ ...input, ciphertext }, options))).toBe('x');
+    }
+    for (const step of steps) {
+      broker.mode = step.broker ?? broker.mode;
+      clock.now = step.monotonicMs ?? clock.now;
+      clock.wall = step.wallMs ?? clock.wall;
+      if (step.close) client.close();
+      const outcome = (row) => call(step, row).catch((error) => error.reason ?? error);
+      const errors = step.atOnce ? await times(step.times, outcome) : [];
+      while (errors.length < step.times) errors.push(await outcome(errors.length));
+      const requests = broker.requests.splice(0);
+      expect(errors, JSON.stringify(step)).toEqual(Array(step.times).fill(step.error));
+      expect(requests, JSON.stringify(step)).toHaveLength(step.requests);
+      if ('shared' in step) expect(requests.filter(({ shared }) => shared)).toHaveLength(step.shared);
+    }
+  });
+
   it('uses each key `maxUses` times in each direction, also in a burst, and then wipes it', async () => {
     const { client, broker, seal, wiped } = setUp({ maxUses: 4 });
     const sealed = await times(10, (row) => seal({ plaintext: `${row}`, associatedData: `${row}` }));
@@ -354,9 +392,9 @@ describe('with the cache', () => {
     expect(wiped()).toEqual([true, ...Array(MAX_CACHED_KEYS).fill(false)]);
   });
 
-  it('uses a key once if the broker did not log it as shared', async () => {
+  it('wipes a key at once if the broker did not mark it as cacheable', async () => {
     const { broker, seal, wiped } = setUp({});
-    broker.knowsShared = false;
+    broker.mode = 'unmarked';
     await times(3, () => seal());
     await seal();
     expect(wiped()).toEqual([true, true, true, true]);
@@ -390,15 +428,6 @@ describe('with the cache', () => {
       expect(wiped()).toEqual([true, false, true]);
     },
   );
-
-  it('does not stretch an approval over several uses', async () => {
-    const { broker, seal, wiped } = setUp({});
-    broker.before = () => Promise.reject(new LastmileError('APPROVAL_REQUIRED', '', { performed: 'no' }));
-    await expect(seal()).rejects.toMatchObject({ reason: 'APPROVAL_REQUIRED' });
-    broker.before = undefined;
-    await times(2, () => seal());
-    expect(wiped()).toEqual([true, true]);
-  });
 
   it('seals nothing under a guess-limited key, and leaves each guess to the broker', async () => {
     const { client, broker, seal, wiped } = setUp({});

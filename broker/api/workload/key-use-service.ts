@@ -100,8 +100,9 @@ export function keyUseHandlers(
       keyUse,
       'Decrypt',
       (caller, call, request) => keyUse.encryption.decrypt(caller, call, request),
-      async ({ plaintext, version, leafIndex }, caller) => ({
+      async ({ plaintext, cacheable, version, leafIndex }, caller) => ({
         ...(await plaintextFor(caller, plaintext)),
+        cacheable,
         version,
         log: log(leafIndex),
       }),
@@ -137,10 +138,11 @@ export function keyUseHandlers(
       keyUse,
       'GenerateDataKey',
       (caller, call, request) => keyUse.encryption.generateDataKey(caller, call, request),
-      async ({ plaintext, wrapped, shared, version, leafIndex }, caller) => ({
+      async ({ plaintext, wrapped, cacheable, version, leafIndex }, caller) => ({
         ...(await plaintextFor(caller, plaintext)),
         wrapped,
-        shared,
+        shared: cacheable,
+        cacheable,
         version,
         log: log(leafIndex),
       }),

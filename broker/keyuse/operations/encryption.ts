@@ -69,7 +69,8 @@ interface DataKeyRequest {
 interface GeneratedDataKey extends CompletedUse {
   readonly plaintext: Uint8Array;
   readonly wrapped: Uint8Array;
-  readonly shared: boolean;
+  /** True if the request asked to share the key, and may. */
+  readonly cacheable: boolean;
 }
 
 interface Encrypted {
@@ -136,11 +137,14 @@ export class Encryption {
           (token, context) => token.random(bytes, context),
           associatedData,
         ),
-      outcome: ({ plaintext, ciphertext }) => ({
-        result: { plaintext, wrapped: ciphertext, shared },
-        output: describeCiphertext(ciphertext),
-        detail: shared ? { shared } : undefined,
-      }),
+      outcome: ({ plaintext, ciphertext }, permitted) => {
+        const cacheable = shared && isCacheable(permitted);
+        return {
+          result: { plaintext, wrapped: ciphertext, cacheable },
+          output: describeCiphertext(ciphertext),
+          detail: cacheable ? { shared } : undefined,
+        };
+      },
     });
   }
 
@@ -148,13 +152,13 @@ export class Encryption {
     caller: Caller,
     call: Call,
     request: DecryptRequest,
-  ): Promise<CompletedUse & { readonly plaintext: Uint8Array }> {
+  ): Promise<CompletedUse & { readonly plaintext: Uint8Array; readonly cacheable: boolean }> {
     const { check, ...read } = readCiphertext(this.#parts, call, request, 'decrypt');
     return this.#parts.useKey(caller, call, {
       ...read,
       plan: (permitted, use) => this.#planDecryption(check(permitted, use)),
-      outcome: ({ plaintext }) => ({
-        result: { plaintext },
+      outcome: ({ plaintext }, permitted) => ({
+        result: { plaintext, cacheable: isCacheable(permitted) },
         output: { kind: 'plaintext', bytes: plaintext.length },
       }),
     });
@@ -352,6 +356,16 @@ export class Encryption {
     };
     return { input, run, recorded: { guesses }, onFailure };
   }
+}
+
+/**
+ * False if a client's cache would stretch what was allowed once. Every matching rule counts, not only the one that was
+ * charged: a cache must not keep a workload below the limit at which its approvers take over.
+ */
+function isCacheable({ decision, guesses = [] }: KeyPermitted): boolean {
+  if (guesses.length > 0) return false;
+  const { alternatives = [] } = decision;
+  return alternatives.every(({ quorum, isBreakGlass }) => quorum === undefined && !isBreakGlass);
 }
 
 /** False for every return code, because a module that reported a wrong tag as "not started" would give free guesses. */

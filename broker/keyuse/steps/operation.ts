@@ -44,6 +44,7 @@ export interface KeyOperation<Value, Result, P = KeyPermitted> extends Operation
   rebuildAt?(at: number): Promise<KeyOperation<Value, Result, P> | undefined>;
   /** Returns the token calls. @throws Refused */
   plan(permitted: P, use: Use): TokenWork<Value>;
+  /** `permitted` has the decision that was enforced, which is a later one if the policy changed during a wait. */
   outcome(value: Value, permitted: P): Outcome<Result>;
 }
 

@@ -77,7 +77,7 @@ export async function useKey(
       : attemptOnTokens(parts, reserved, work));
     if (work.secondHalf !== undefined) value = await reserved.performSecondHalf(work.secondHalf, value);
     // Wait until the audit entry is durable (4).
-    const outcome = operation.outcome(value, permitted);
+    const outcome = operation.outcome(value, reserved.permitted);
     const leafIndex = await conclude(parts, reserved, outcome);
     return { ...outcome.result, version: reserved.permitted.version?.version, leafIndex };
   } catch (error) {

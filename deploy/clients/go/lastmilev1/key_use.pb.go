@@ -1200,8 +1200,11 @@ type DecryptResponse struct {
 	SealedPlaintext string `protobuf:"bytes,4,opt,name=sealed_plaintext,json=sealedPlaintext,proto3" json:"sealed_plaintext,omitempty"`
 	// As in EncryptResponse.
 	EncryptionContextBound bool `protobuf:"varint,6,opt,name=encryption_context_bound,json=encryptionContextBound,proto3" json:"encryption_context_bound,omitempty"`
-	unknownFields          protoimpl.UnknownFields
-	sizeCache              protoimpl.SizeCache
+	// True if a client may keep `plaintext` as a data key for further values. False if a quorum, emergency access or
+	// `maxDecryptions` applies to the request, because those count each use.
+	Cacheable     bool `protobuf:"varint,7,opt,name=cacheable,proto3" json:"cacheable,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *DecryptResponse) Reset() {
@@ -1269,6 +1272,13 @@ func (x *DecryptResponse) GetSealedPlaintext() string {
 func (x *DecryptResponse) GetEncryptionContextBound() bool {
 	if x != nil {
 		return x.EncryptionContextBound
+	}
+	return false
+}
+
+func (x *DecryptResponse) GetCacheable() bool {
+	if x != nil {
+		return x.Cacheable
 	}
 	return false
 }
@@ -1855,7 +1865,7 @@ type GenerateDataKeyRequest struct {
 	// As in EncryptRequest.
 	EncryptionContext map[string]string `protobuf:"bytes,6,rep,name=encryption_context,json=encryptionContext,proto3" json:"encryption_context,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	// Says that the data key will protect several values. The audit log records that, and `keys outstanding` then no longer
-	// takes one rewrapped copy for all of them. Check `shared` in the response.
+	// takes one rewrapped copy for all of them. Check `cacheable` in the response.
 	Shared bool `protobuf:"varint,7,opt,name=shared,proto3" json:"shared,omitempty"`
 	// Ignored: each retry gets a new value and is charged.
 	RequestId []byte `protobuf:"bytes,14,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
@@ -1985,8 +1995,10 @@ type GenerateDataKeyResponse struct {
 	SealedPlaintext string `protobuf:"bytes,5,opt,name=sealed_plaintext,json=sealedPlaintext,proto3" json:"sealed_plaintext,omitempty"`
 	// As in EncryptResponse.
 	EncryptionContextBound bool `protobuf:"varint,6,opt,name=encryption_context_bound,json=encryptionContextBound,proto3" json:"encryption_context_bound,omitempty"`
-	// True if the audit log records the data key as shared. If it is false, use the key only once.
-	Shared        bool `protobuf:"varint,7,opt,name=shared,proto3" json:"shared,omitempty"`
+	// True if the audit log records the data key as shared.
+	Shared bool `protobuf:"varint,7,opt,name=shared,proto3" json:"shared,omitempty"`
+	// True if the request set `shared` and the rules allow it, as in DecryptResponse. If it is false, use the key only once.
+	Cacheable     bool `protobuf:"varint,8,opt,name=cacheable,proto3" json:"cacheable,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2070,6 +2082,13 @@ func (x *GenerateDataKeyResponse) GetEncryptionContextBound() bool {
 func (x *GenerateDataKeyResponse) GetShared() bool {
 	if x != nil {
 		return x.Shared
+	}
+	return false
+}
+
+func (x *GenerateDataKeyResponse) GetCacheable() bool {
+	if x != nil {
+		return x.Cacheable
 	}
 	return false
 }
@@ -5207,13 +5226,14 @@ const file_lastmile_v1_key_use_proto_rawDesc = "" +
 	"\acontext\x18\x11 \x01(\v2\x1b.lastmile.v1.RequestContextR\acontext\x1aD\n" +
 	"\x16EncryptionContextEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xda\x01\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xf8\x01\n" +
 	"\x0fDecryptResponse\x12\x1c\n" +
 	"\tplaintext\x18\x01 \x01(\fR\tplaintext\x12\x18\n" +
 	"\aversion\x18\x02 \x01(\rR\aversion\x12*\n" +
 	"\x03log\x18\x03 \x01(\v2\x18.lastmile.v1.LogPositionR\x03log\x12)\n" +
 	"\x10sealed_plaintext\x18\x04 \x01(\tR\x0fsealedPlaintext\x128\n" +
-	"\x18encryption_context_bound\x18\x06 \x01(\bR\x16encryptionContextBound\"\xd1\x04\n" +
+	"\x18encryption_context_bound\x18\x06 \x01(\bR\x16encryptionContextBound\x12\x1c\n" +
+	"\tcacheable\x18\a \x01(\bR\tcacheable\"\xd1\x04\n" +
 	"\x10ReEncryptRequest\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x1e\n" +
 	"\n" +
@@ -5284,7 +5304,7 @@ const file_lastmile_v1_key_use_proto_rawDesc = "" +
 	"\acontext\x18\x11 \x01(\v2\x1b.lastmile.v1.RequestContextR\acontext\x1aD\n" +
 	"\x16EncryptionContextEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x94\x02\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xb2\x02\n" +
 	"\x17GenerateDataKeyResponse\x12\x1c\n" +
 	"\tplaintext\x18\x01 \x01(\fR\tplaintext\x12\x18\n" +
 	"\awrapped\x18\x02 \x01(\fR\awrapped\x12\x18\n" +
@@ -5292,7 +5312,8 @@ const file_lastmile_v1_key_use_proto_rawDesc = "" +
 	"\x03log\x18\x04 \x01(\v2\x18.lastmile.v1.LogPositionR\x03log\x12)\n" +
 	"\x10sealed_plaintext\x18\x05 \x01(\tR\x0fsealedPlaintext\x128\n" +
 	"\x18encryption_context_bound\x18\x06 \x01(\bR\x16encryptionContextBound\x12\x16\n" +
-	"\x06shared\x18\a \x01(\bR\x06shared\"N\n" +
+	"\x06shared\x18\a \x01(\bR\x06shared\x12\x1c\n" +
+	"\tcacheable\x18\b \x01(\bR\tcacheable\"N\n" +
 	"\x15GenerateRandomRequest\x12\x16\n" +
 	"\x06length\x18\x01 \x01(\rR\x06length\x12\x1d\n" +
 	"\n" +

@@ -8,6 +8,7 @@ export interface DecryptResponse {
   'log'?: (_lastmile_v1_LogPosition | null);
   'sealedPlaintext'?: (string);
   'encryptionContextBound'?: (boolean);
+  'cacheable'?: (boolean);
 }
 
 export interface DecryptResponse__Output {
@@ -16,4 +17,5 @@ export interface DecryptResponse__Output {
   'log': (_lastmile_v1_LogPosition__Output | null);
   'sealedPlaintext': (string);
   'encryptionContextBound': (boolean);
+  'cacheable': (boolean);
 }

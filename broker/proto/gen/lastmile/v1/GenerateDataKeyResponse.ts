@@ -10,6 +10,7 @@ export interface GenerateDataKeyResponse {
   'sealedPlaintext'?: (string);
   'encryptionContextBound'?: (boolean);
   'shared'?: (boolean);
+  'cacheable'?: (boolean);
 }
 
 export interface GenerateDataKeyResponse__Output {
@@ -20,4 +21,5 @@ export interface GenerateDataKeyResponse__Output {
   'sealedPlaintext': (string);
   'encryptionContextBound': (boolean);
   'shared': (boolean);
+  'cacheable': (boolean);
 }

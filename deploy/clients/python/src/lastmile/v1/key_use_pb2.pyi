@@ -204,18 +204,20 @@ class DecryptRequest(_message.Message):
     def __init__(self, key: _Optional[str] = ..., ciphertext: _Optional[bytes] = ..., associated_data: _Optional[bytes] = ..., encryption_context: _Optional[_Mapping[str, str]] = ..., raw: _Optional[_Union[RawCiphertext, _Mapping]] = ..., request_id: _Optional[bytes] = ..., wait_for_approval: bool = ..., emergency: bool = ..., context: _Optional[_Union[_common_pb2.RequestContext, _Mapping]] = ...) -> None: ...
 
 class DecryptResponse(_message.Message):
-    __slots__ = ("plaintext", "version", "log", "sealed_plaintext", "encryption_context_bound")
+    __slots__ = ("plaintext", "version", "log", "sealed_plaintext", "encryption_context_bound", "cacheable")
     PLAINTEXT_FIELD_NUMBER: _ClassVar[int]
     VERSION_FIELD_NUMBER: _ClassVar[int]
     LOG_FIELD_NUMBER: _ClassVar[int]
     SEALED_PLAINTEXT_FIELD_NUMBER: _ClassVar[int]
     ENCRYPTION_CONTEXT_BOUND_FIELD_NUMBER: _ClassVar[int]
+    CACHEABLE_FIELD_NUMBER: _ClassVar[int]
     plaintext: bytes
     version: int
     log: _common_pb2.LogPosition
     sealed_plaintext: str
     encryption_context_bound: bool
-    def __init__(self, plaintext: _Optional[bytes] = ..., version: _Optional[int] = ..., log: _Optional[_Union[_common_pb2.LogPosition, _Mapping]] = ..., sealed_plaintext: _Optional[str] = ..., encryption_context_bound: bool = ...) -> None: ...
+    cacheable: bool
+    def __init__(self, plaintext: _Optional[bytes] = ..., version: _Optional[int] = ..., log: _Optional[_Union[_common_pb2.LogPosition, _Mapping]] = ..., sealed_plaintext: _Optional[str] = ..., encryption_context_bound: bool = ..., cacheable: bool = ...) -> None: ...
 
 class ReEncryptRequest(_message.Message):
     __slots__ = ("key", "ciphertext", "associated_data", "encryption_context", "raw", "add_encryption_context", "discard", "data_key", "request_id", "wait_for_approval", "emergency", "context")
@@ -356,7 +358,7 @@ class GenerateDataKeyRequest(_message.Message):
     def __init__(self, key: _Optional[str] = ..., version: _Optional[int] = ..., length: _Optional[int] = ..., associated_data: _Optional[bytes] = ..., encryption_context: _Optional[_Mapping[str, str]] = ..., shared: bool = ..., request_id: _Optional[bytes] = ..., wait_for_approval: bool = ..., emergency: bool = ..., context: _Optional[_Union[_common_pb2.RequestContext, _Mapping]] = ...) -> None: ...
 
 class GenerateDataKeyResponse(_message.Message):
-    __slots__ = ("plaintext", "wrapped", "version", "log", "sealed_plaintext", "encryption_context_bound", "shared")
+    __slots__ = ("plaintext", "wrapped", "version", "log", "sealed_plaintext", "encryption_context_bound", "shared", "cacheable")
     PLAINTEXT_FIELD_NUMBER: _ClassVar[int]
     WRAPPED_FIELD_NUMBER: _ClassVar[int]
     VERSION_FIELD_NUMBER: _ClassVar[int]
@@ -364,6 +366,7 @@ class GenerateDataKeyResponse(_message.Message):
     SEALED_PLAINTEXT_FIELD_NUMBER: _ClassVar[int]
     ENCRYPTION_CONTEXT_BOUND_FIELD_NUMBER: _ClassVar[int]
     SHARED_FIELD_NUMBER: _ClassVar[int]
+    CACHEABLE_FIELD_NUMBER: _ClassVar[int]
     plaintext: bytes
     wrapped: bytes
     version: int
@@ -371,7 +374,8 @@ class GenerateDataKeyResponse(_message.Message):
     sealed_plaintext: str
     encryption_context_bound: bool
     shared: bool
-    def __init__(self, plaintext: _Optional[bytes] = ..., wrapped: _Optional[bytes] = ..., version: _Optional[int] = ..., log: _Optional[_Union[_common_pb2.LogPosition, _Mapping]] = ..., sealed_plaintext: _Optional[str] = ..., encryption_context_bound: bool = ..., shared: bool = ...) -> None: ...
+    cacheable: bool
+    def __init__(self, plaintext: _Optional[bytes] = ..., wrapped: _Optional[bytes] = ..., version: _Optional[int] = ..., log: _Optional[_Union[_common_pb2.LogPosition, _Mapping]] = ..., sealed_plaintext: _Optional[str] = ..., encryption_context_bound: bool = ..., shared: bool = ..., cacheable: bool = ...) -> None: ...
 
 class GenerateRandomRequest(_message.Message):
     __slots__ = ("length", "request_id")
