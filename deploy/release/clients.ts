@@ -21,6 +21,7 @@ export const CLIENT_SOURCES = {
   java: [
     'deploy/clients/java/pom.xml',
     'deploy/clients/java/src',
+    'deploy/clients/data-key-cache.json',
     'deploy/clients/secret-paths.json',
     'broker/proto/lastmile',
   ],

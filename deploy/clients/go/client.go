@@ -20,6 +20,8 @@ type Client struct {
 	connector   *connector
 	timeout     time.Duration
 	allowsAESV3 bool
+	// cache is nil without [WithDataKeyCache].
+	cache *dataKeyCache
 	// envelopeVersionByKey has the envelopeVersion that each key supported when it was looked up.
 	envelopeVersionByKey sync.Map
 	// signing counts the running calls of Sign that can be streamed.
@@ -29,6 +31,7 @@ type Client struct {
 // Close lets running attempts finish, and fails later calls and retries with CLIENT_CLOSED. It always returns nil.
 func (c *Client) Close() error {
 	c.connector.close()
+	c.cache.close()
 	return nil
 }
 

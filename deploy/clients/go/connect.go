@@ -20,6 +20,7 @@ type options struct {
 	source      Source
 	timeout     time.Duration
 	allowsAESV3 bool
+	cache       *dataKeyCache
 }
 
 func applyOptions(instance string, with []Option) options {
@@ -44,6 +45,12 @@ func WithSource(source Source) Option {
 // WithTimeout limits each call whose context has no deadline, including its retries. The default is 5 seconds.
 func WithTimeout(timeout time.Duration) Option {
 	return func(o *options) { o.timeout = timeout }
+}
+
+// WithDataKeyCache lets Seal and Open use each data key for up to maxUses values, until maxAge after its request.
+// The broker neither audits nor limits those uses. See docs/guides/encrypt-fields.md.
+func WithDataKeyCache(maxAge time.Duration, maxUses int) Option {
+	return func(o *options) { o.cache = newDataKeyCache(maxAge, maxUses) }
 }
 
 // AllowAESEnvelopeV3 lets Open read envelopes of version 3 under an AES key, which can be forged, until the stored ones
@@ -127,6 +134,9 @@ func newClient(p *profile, o options) (*Client, error) {
 	if o.timeout <= 0 {
 		return nil, invalid("WithTimeout needs a positive duration, not %v", o.timeout)
 	}
+	if o.cache != nil && (o.cache.maxAge <= 0 || o.cache.maxUses < 1) {
+		return nil, invalid("WithDataKeyCache needs a positive duration and number of uses")
+	}
 	source := o.source
 	if source == nil {
 		source = fileSource(p)
@@ -144,5 +154,6 @@ func newClient(p *profile, o options) (*Client, error) {
 		connector:   &connector{profile: p, source: source, targetIndex: rand.N(len(p.targets))},
 		timeout:     o.timeout,
 		allowsAESV3: o.allowsAESV3,
+		cache:       o.cache,
 	}, nil
 }

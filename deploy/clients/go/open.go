@@ -27,19 +27,44 @@ func (c *Client) Open(ctx context.Context, request *pb.DecryptRequest) (*pb.Decr
 	if e.isAESV3() && !c.allowsAESV3 {
 		return nil, unsent(ReasonCiphertextRejected, aesV3Refusal)
 	}
-	unwrap := proto.CloneOf(request)
-	unwrap.Ciphertext = e.wrapped
-	unwrap.AssociatedData = e.version.label(request.AssociatedData)
-	response, err := c.Decrypt(ctx, unwrap)
+	key, err := c.unwrap(ctx, e, request)
 	if err != nil {
-		return nil, explainDenial(err, "Open", "decrypt")
+		return nil, err
 	}
-	dataKey := response.Plaintext
-	defer clear(dataKey)
-	if response.Plaintext, err = e.open(dataKey, request.AssociatedData); err != nil {
+	defer clear(key.plaintext)
+	plaintext, err := e.open(key.plaintext, request.AssociatedData)
+	if err != nil {
 		return nil, withheld(ReasonCiphertextRejected, "%v", err)
 	}
-	return response, nil
+	return &pb.DecryptResponse{Plaintext: plaintext, Version: key.version, Log: key.log, EncryptionContextBound: key.isContextBound}, nil
+}
+
+// unwrap never returns a key that Seal has cached, because the permission to encrypt is not one to decrypt.
+func (c *Client) unwrap(ctx context.Context, e *envelope, request *pb.DecryptRequest) (*dataKey, error) {
+	ctx, cancel := c.withDeadline(ctx)
+	defer cancel()
+	// Only the broker checks the label, so a key that it unwrapped for one version must not open another.
+	scope := &pb.DecryptRequest{
+		Key: request.Key, Ciphertext: e.wrapped, AssociatedData: e.version.label(request.AssociatedData),
+		EncryptionContext: request.EncryptionContext, WaitForApproval: request.WaitForApproval,
+		Emergency: request.Emergency, Context: request.Context,
+	}
+	fetch := func(share bool) (*dataKey, error) {
+		identified := proto.CloneOf(scope)
+		identified.RequestId = request.RequestId
+		response, err := c.Decrypt(ctx, identified)
+		if err != nil {
+			return nil, explainDenial(err, "Open", "decrypt")
+		}
+		return &dataKey{
+			plaintext: response.Plaintext, version: response.Version, log: response.Log, isContextBound: response.EncryptionContextBound,
+			isShared: share && response.Cacheable && len(response.Plaintext) == dataKeyBytes,
+		}, nil
+	}
+	if !e.version.isSalted() {
+		return fetch(false)
+	}
+	return c.cache.get(ctx, scope, fetch)
 }
 
 func (c *Client) openDirect(ctx context.Context, request *pb.DecryptRequest) (*pb.DecryptResponse, error) {

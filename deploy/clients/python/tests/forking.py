@@ -84,5 +84,18 @@ def during_another_call():
         channel.close()
 
 
+def with_a_cache():
+    limits = lastmile.DataKeyCacheLimits(max_age=3600, max_uses=100)
+    with lastmile.connect("app", instance=instance, timeout=120, data_key_cache=limits) as caching:
+
+        def seal_twice():
+            caching.seal("k", b"x")
+            caching.seal("k", b"x")
+
+        seal_twice()
+        in_child(seal_twice)
+        seal_twice()
+
+
 globals()[scenario]()
 client.close()

@@ -2,6 +2,7 @@
 
 import datetime
 import json
+import os
 import tempfile
 import unittest
 from concurrent.futures import ThreadPoolExecutor
@@ -93,6 +94,25 @@ class FakeBroker(grpc.GenericRpcHandler):
             return getattr(api, f"{method}Response")(**fields).SerializeToString()
 
         return grpc.unary_unary_rpc_method_handler(answer)
+
+
+def serve_data_keys(broker, mode="plain"):
+    """Wraps a key by putting a header before it. deploy/clients/data-key-cache.json explains the modes."""
+    header = b"LMc1\0\0\1"
+
+    def answer(context, plaintext, may_cache):
+        if mode == "POLICY_DENIED":
+            refuse(context, mode)
+        return {"plaintext": plaintext, "cacheable": may_cache and mode == "plain", "encryption_context_bound": True}
+
+    def generate(request, context):
+        key = os.urandom(request.length)
+        shared = request.shared and mode != "quorum"
+        return answer(context, key, request.shared) | {"wrapped": header + key, "shared": shared}
+
+    broker.answers["ListKeys"] = lambda *_: {"keys": [{"key": "k"}]}
+    broker.answers["GenerateDataKey"] = generate
+    broker.answers["Decrypt"] = lambda request, context: answer(context, request.ciphertext[len(header) :], True)
 
 
 class InstanceTest(unittest.TestCase):

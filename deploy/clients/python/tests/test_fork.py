@@ -5,7 +5,7 @@ import threading
 from pathlib import Path
 from unittest import mock
 
-from support import TIMEOUT, InstanceTest
+from support import TIMEOUT, InstanceTest, serve_data_keys
 
 from lastmile._fork import GATE
 
@@ -47,6 +47,11 @@ class ForkTest(InstanceTest):
         self.assertEqual((ran.returncode, ran.stdout, ran.stderr), (0, "[b'approved']\n", ""))
         first, second = self.fake.requests("Mac")
         self.assertEqual(first, second)
+
+    def test_a_child_inherits_no_cached_data_key_and_the_parent_keeps_its_own(self):
+        serve_data_keys(self.fake)
+        ran = self.run_program("with_a_cache")
+        self.assertEqual((ran.returncode, ran.stderr, len(self.fake.requests("GenerateDataKey"))), (0, "", 2))
 
     def test_a_call_keeps_its_deadline_while_a_fork_waits(self):
         client = self.connect(self.fake)

@@ -5,6 +5,7 @@ Example:
         signature = client.sign("payments/jwt", b"order 4711").signature
 """
 
+from lastmile._cache import DataKeyCacheLimits
 from lastmile._client import Client, connect
 from lastmile._errors import LastmileError, Performed
 from lastmile._identity import X509Source
@@ -28,6 +29,7 @@ __all__ = [
     "Ciphertext",
     "Client",
     "DataKey",
+    "DataKeyCacheLimits",
     "Jwt",
     "KeySet",
     "LastmileError",

@@ -8,9 +8,11 @@ from typing import Any, Self, Unpack
 
 from google.protobuf.message import Message
 
+from lastmile._cache import DataKeyCache, DataKeyCacheLimits
 from lastmile._caller import Caller, new_request
 from lastmile._errors import invalid_request
 from lastmile._identity import X509Source, open_identity
+from lastmile._json import checked_members
 from lastmile._profile import profile_from_code, read_profile
 from lastmile._requests import BytesLike, CallOptions, checked_bytes, checked_timeout, content_field, jwt_fields
 from lastmile._results import (
@@ -36,6 +38,7 @@ def connect(
     instance: str | os.PathLike[str] | None = None,
     timeout: float = 5.0,
     x509_source: X509Source | None = None,
+    data_key_cache: DataKeyCacheLimits | None = None,
     allow_aes_envelope_v3: bool = False,
     refuse_aes_envelope_v3: bool = False,
 ) -> Client:
@@ -48,6 +51,7 @@ def connect(
             only that exists.
         timeout: The default number of seconds for a call, including its retries.
         x509_source: py-spiffe's source of the SVID and trust bundle, in place of files. The caller closes it.
+        data_key_cache: Lets `seal` and `open` reuse data keys. The broker neither audits nor limits those uses.
         allow_aes_envelope_v3: Lets `open` read envelopes of version 3 under an AES key, which can be forged, until the
             stored ones are converted.
         refuse_aes_envelope_v3: Has no effect.
@@ -58,12 +62,14 @@ def connect(
     # The string "false", as from an environment variable, would count as true.
     if not isinstance(allow_aes_envelope_v3, bool):
         raise invalid_request("`allow_aes_envelope_v3` must be True or False")
+    if not isinstance(data_key_cache, DataKeyCacheLimits | None):
+        raise invalid_request("`data_key_cache` must be a DataKeyCacheLimits or None")
     if isinstance(profile, str):
         settings = read_profile(profile, instance, has_source=x509_source is not None)
     else:
         settings = profile_from_code(profile, instance, has_source=x509_source is not None)
     transport = Transport(settings, open_identity(settings, x509_source))
-    return Client(transport, checked_timeout(timeout), allow_aes_envelope_v3)
+    return Client(transport, checked_timeout(timeout), allow_aes_envelope_v3, data_key_cache)
 
 
 class Client:
@@ -73,12 +79,19 @@ class Client:
     0 selects the active one, and a key with only one algorithm needs no `algorithm`.
     """
 
-    def __init__(self, transport: Transport, timeout: float, allow_aes_envelope_v3: bool = False) -> None:
+    def __init__(
+        self,
+        transport: Transport,
+        timeout: float,
+        allow_aes_envelope_v3: bool = False,
+        data_key_cache: DataKeyCacheLimits | None = None,
+    ) -> None:
         self._transport = transport
         self._caller = Caller(transport, timeout)
         self._call = self._caller.call
         self._allows_aes_v3 = allow_aes_envelope_v3
         self._envelope_versions: dict[str, int] = {}
+        self._cache = None if data_key_cache is None else DataKeyCache(data_key_cache)
 
     def __enter__(self) -> Self:
         return self
@@ -91,6 +104,8 @@ class Client:
 
         Calls that take longer, calls with `wait_for_approval` and later calls fail with CLIENT_CLOSED.
         """
+        if self._cache is not None:
+            self._cache.close()
         self._transport.close()
 
     def sign(
@@ -205,7 +220,7 @@ class Client:
         encryption_context: Mapping[str, str] | None = None,
         **options: Unpack[CallOptions],
     ) -> Ciphertext:
-        """Encrypts a value of any size locally under a new data key, as an envelope that every client reads."""
+        """Encrypts a value of any size locally under a data key, as an envelope that every client reads."""
         call = self._envelope_call(key, associated_data, encryption_context, options)
         return call.seal(checked_bytes(plaintext, "plaintext"))
 
@@ -331,10 +346,11 @@ class Client:
         return EnvelopeCall(
             caller=self._caller,
             versions=self._envelope_versions,
+            cache=self._cache,
             allows_aes_v3=self._allows_aes_v3,
             key=key,
             associated_data=checked_bytes(associated_data, "associated_data"),
-            encryption_context=encryption_context or {},
+            encryption_context=checked_members(encryption_context or {}, "encryption_context"),
             options=options,
         )
 

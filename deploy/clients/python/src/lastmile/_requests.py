@@ -54,7 +54,7 @@ def checked_bytes(value: BytesLike, name: str) -> bytes:
         return value
     try:
         return memoryview(value).tobytes()
-    except (TypeError, ValueError):
+    except TypeError, ValueError:
         raise invalid_request(f"`{name}` must be bytes or another bytes-like value") from None
 
 
@@ -78,10 +78,15 @@ def content_field(message: BytesLike | None, digest: BytesLike | None) -> dict[s
     return {"message": message} if digest is None else {"digest": digest}
 
 
+def check_option_names(options: CallOptions) -> None:
+    """Refuses a keyword that is no option, as Python would without `**options`."""
+    for name in options.keys() - CallOptions.__optional_keys__:
+        raise TypeError(f"unexpected keyword argument '{name}'")
+
+
 def fill(request: Message, fields: dict[str, Any], options: CallOptions) -> None:
     """Sets the operation's own fields, and those of the options that it has."""
-    for name in options.keys() - CallOptions.__annotations__.keys():
-        raise TypeError(f"unexpected keyword argument '{name}'")
+    check_option_names(options)
     for name, value in (_option_fields(request, options) | fields).items():
         if name not in request.DESCRIPTOR.fields_by_name:
             continue
@@ -95,7 +100,7 @@ def fill(request: Message, fields: dict[str, Any], options: CallOptions) -> None
             value = checked_members(value, name)
         try:
             request.MergeFrom(type(request)(**{name: value}))
-        except (TypeError, ValueError, AttributeError):
+        except TypeError, ValueError, AttributeError:
             raise invalid_request(f"`{name}` has the wrong type or is out of range") from None
 
 

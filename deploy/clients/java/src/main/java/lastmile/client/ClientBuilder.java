@@ -23,6 +23,7 @@ public final class ClientBuilder {
   private Path instance;
   private Duration defaultDeadline = Duration.ofSeconds(5);
   private boolean allowsAesV3;
+  private Supplier<DataKeyCache> newCache = () -> null;
 
   ClientBuilder() {}
 
@@ -61,6 +62,22 @@ public final class ClientBuilder {
   }
 
   /**
+   * Lets {@code seal} and {@code open} use each data key for up to {@code maxUses} values, until
+   * {@code maxAge} after its request. The broker neither audits nor limits those uses.
+   */
+  public ClientBuilder dataKeyCache(Duration maxAge, int maxUses) {
+    return dataKeyCache(maxAge, maxUses, DataKeyCache.Moment::now);
+  }
+
+  ClientBuilder dataKeyCache(Duration maxAge, int maxUses, Supplier<DataKeyCache.Moment> clocks) {
+    if (!maxAge.isPositive() || maxUses < 1) {
+      throw LastmileException.invalid("dataKeyCache needs a positive maxAge and maxUses");
+    }
+    newCache = () -> new DataKeyCache(maxAge, maxUses, clocks);
+    return this;
+  }
+
+  /**
    * Lets {@code open} read envelopes of version 3 under an AES key, which can be forged, until the
    * stored ones are converted.
    */
@@ -83,7 +100,7 @@ public final class ClientBuilder {
   LastmileClient connect(Profile settings, Identity identity) {
     WarmUp.run(settings);
     Transport transport = new Transport(new Connections(settings, identity), defaultDeadline);
-    return new LastmileClient(transport, new Sealer(transport, allowsAesV3));
+    return new LastmileClient(transport, new Sealer(transport, allowsAesV3, newCache.get()));
   }
 
   Profile loadProfile() {

@@ -170,7 +170,7 @@ record Envelope(
     return ByteString.copyFrom(source, size);
   }
 
-  private static boolean isSalted(int version) {
+  static boolean isSalted(int version) {
     return version >= 3;
   }
 

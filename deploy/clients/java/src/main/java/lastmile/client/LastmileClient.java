@@ -146,7 +146,7 @@ public final class LastmileClient implements AutoCloseable {
   }
 
   /**
-   * Encrypts a value of any size locally, under a new data key. Every Lastmile client opens the
+   * Encrypts a value of any size locally, under a data key. Every Lastmile client opens the
    * envelope. The rule must allow {@code generate-data-key}.
    */
   public Sealed seal(String key, byte[] plaintext, Option... options) {
@@ -286,6 +286,7 @@ public final class LastmileClient implements AutoCloseable {
   @Override
   public void close() {
     transport.close();
+    sealer.close();
   }
 
   private static LogPosition position(lastmile.v1.LogPosition log) {

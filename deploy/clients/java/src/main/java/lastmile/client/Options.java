@@ -22,6 +22,10 @@ final class Options {
     return Optional.ofNullable(byName.remove(name)).map(option -> type.cast(option.value));
   }
 
+  boolean has(String name) {
+    return byName.containsKey(name);
+  }
+
   /** Returns the options that belong in the request. */
   Collection<Option> remaining() {
     return byName.values();

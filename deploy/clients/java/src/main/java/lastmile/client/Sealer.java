@@ -3,9 +3,12 @@ package lastmile.client;
 import com.google.protobuf.ByteString;
 import com.google.protobuf.Message;
 import io.grpc.Deadline;
+import java.util.HashSet;
 import java.util.Map;
 import java.util.Objects;
+import java.util.Set;
 import java.util.concurrent.ConcurrentHashMap;
+import lastmile.client.DataKeyCache.Key;
 import lastmile.client.LastmileException.Performed;
 import lastmile.client.Results.Opened;
 import lastmile.client.Results.Sealed;
@@ -29,15 +32,31 @@ final class Sealer {
   private static final String GUESS_LIMITED =
       "a key with `maxDecryptions` cannot protect an envelope of this version";
 
+  /**
+   * What the broker decides on. Only it checks an envelope version's label, so a key that it
+   * unwrapped for one version must not open another. For {@code seal}, that version is 0.
+   */
+  private record Scope(String key, int envelopeVersion, ByteString wrapped, Set<Option> options) {}
+
   private final Transport transport;
   private final boolean allowsAesV3;
+
+  /** Null if the client has none. */
+  private final DataKeyCache cache;
 
   /** The envelope version that suited each key when it was looked up. */
   private final Map<String, Integer> versions = new ConcurrentHashMap<>();
 
-  Sealer(Transport transport, boolean allowsAesV3) {
+  Sealer(Transport transport, boolean allowsAesV3, DataKeyCache cache) {
     this.transport = transport;
     this.allowsAesV3 = allowsAesV3;
+    this.cache = cache;
+  }
+
+  void close() {
+    if (cache != null) {
+      cache.close();
+    }
   }
 
   Call start(String key, Option... options) {
@@ -61,20 +80,15 @@ final class Sealer {
     Sealed seal(byte[] plaintext) {
       // Checked first, because an unused data key would stay in `keys outstanding`.
       Objects.requireNonNull(plaintext, "plaintext");
-      int expected = Objects.requireNonNullElseGet(versions.get(key), this::lookUpVersion);
-      try {
-        return sealAs(expected, plaintext);
-      } catch (LastmileException error) {
-        // An imported key version can have another type than the one before it.
-        if (!error.is(Reasons.REQUEST_INVALID) && !error.is(Reasons.KEY_UNUSABLE)) {
-          throw error;
-        }
-        int current = lookUpVersion();
-        if (current == expected) {
-          throw error;
-        }
-        return sealAs(current, plaintext);
-      }
+      Key dataKey = cached(0, ByteString.EMPTY, this::generateNewest);
+      byte[] sealed =
+          Envelope.seal(
+              dataKey.envelopeVersion(),
+              dataKey.plaintext(),
+              dataKey.wrapped(),
+              associatedData,
+              plaintext);
+      return new Sealed(sealed, dataKey.version());
     }
 
     Opened open(ByteString input) {
@@ -82,11 +96,12 @@ final class Sealer {
         return openDirect(input);
       }
       Envelope envelope = accepted(Envelope.parse(input), allowsAesV3);
-      var dataKey =
-          decrypt(envelope.wrapped(), Envelope.wrappingData(envelope.version(), associatedData));
-      return new Opened(
-          envelope.open(dataKey.getPlaintext().toByteArray(), associatedData),
-          dataKey.getVersion());
+      int version = envelope.version();
+      Key dataKey =
+          Envelope.isSalted(version)
+              ? cached(version, envelope.wrapped(), share -> unwrap(envelope, share))
+              : unwrap(envelope, false);
+      return new Opened(envelope.open(dataKey.plaintext(), associatedData), dataKey.version());
     }
 
     Sealed rewrap(ByteString input) {
@@ -118,6 +133,41 @@ final class Sealer {
       return new Sealed(envelope.withWrapped(wrapped).toByteArray(), result.getVersion());
     }
 
+    private Key cached(int envelopeVersion, ByteString wrapped, DataKeyCache.Fetcher fetcher) {
+      if (cache == null || options.has("waitForApproval")) {
+        return fetcher.fetch(false);
+      }
+      Set<Option> decisive = new HashSet<>(options.remaining());
+      decisive.removeIf(option -> option.name.equals("requestId"));
+      return cache.get(new Scope(key, envelopeVersion, wrapped, decisive), deadline, fetcher);
+    }
+
+    private Key unwrap(Envelope envelope, boolean share) {
+      int version = envelope.version();
+      var result = decrypt(envelope.wrapped(), Envelope.wrappingData(version, associatedData));
+      byte[] dataKey = result.getPlaintext().toByteArray();
+      boolean isShared =
+          share && result.getCacheable() && dataKey.length == Envelope.DATA_KEY_BYTES;
+      return new Key(dataKey, envelope.wrapped(), version, result.getVersion(), isShared);
+    }
+
+    private Key generateNewest(boolean share) {
+      int expected = Objects.requireNonNullElseGet(versions.get(key), this::lookUpVersion);
+      try {
+        return generateFor(expected, share);
+      } catch (LastmileException error) {
+        // An imported key version can have another type than the one before it.
+        if (!error.is(Reasons.REQUEST_INVALID) && !error.is(Reasons.KEY_UNUSABLE)) {
+          throw error;
+        }
+        int current = lookUpVersion();
+        if (current == expected) {
+          throw error;
+        }
+        return generateFor(current, share);
+      }
+    }
+
     /** Trying a label instead would leave a refusal in the audit log for an RSA key. */
     private int lookUpVersion() {
       var request = ListKeysRequest.newBuilder().addKeys(key);
@@ -134,10 +184,10 @@ final class Sealer {
       return AES_VERSION;
     }
 
-    private Sealed sealAs(int version, byte[] plaintext) {
+    private Key generateFor(int version, boolean share) {
       var request =
           GenerateDataKeyRequest.newBuilder().setKey(key).setLength(Envelope.DATA_KEY_BYTES);
-      request.setAssociatedData(Envelope.wrappingData(version, associatedData));
+      request.setAssociatedData(Envelope.wrappingData(version, associatedData)).setShared(share);
       var result = useKey(request, GenerateDataKeyResponse.class, "seal", "generate-data-key");
       ByteString wrapped = result.getWrapped();
       if (wrapped.isEmpty() || result.getPlaintext().size() != Envelope.DATA_KEY_BYTES) {
@@ -155,8 +205,8 @@ final class Sealer {
             "the key changed from RSA to AES during the call: seal the value again");
       }
       byte[] dataKey = result.getPlaintext().toByteArray();
-      return new Sealed(
-          Envelope.seal(version, dataKey, wrapped, associatedData, plaintext), result.getVersion());
+      boolean isShared = share && result.getCacheable();
+      return new Key(dataKey, wrapped, version, result.getVersion(), isShared);
     }
 
     private Opened openDirect(ByteString input) {
