@@ -3,16 +3,11 @@
 import { randomUUID } from 'node:crypto';
 import type { EncryptionContext } from '../proto/context-limits.ts';
 import { type DataKeyCache, type FetchedKey, joined } from './envelope/data-key-cache.ts';
-import {
-  DATA_KEY_BYTES,
-  isAesV3,
-  type ReaderSettings,
-  type SaltedVersion,
-  wrappingAssociatedData,
-} from './envelope/envelope.ts';
+import { DATA_KEY_BYTES, isAesV3, wrappingAssociatedData } from './envelope/envelope.ts';
 import { withFormatHint } from './envelope/format-hint.ts';
 import { isGuessLimited } from './envelope/guess-limit.ts';
 import { ENVELOPE_OPERATIONS } from './envelope/operations.ts';
+import type { ReaderSettings, SaltedVersion } from './envelope/settings.ts';
 import { DECRYPT, GENERATE_DATA_KEY, LIST_KEYS, RE_ENCRYPT, RECOVER } from './key-use-methods.ts';
 import { clientClosed } from './transport/connection.ts';
 import { LastmileError } from './transport/errors.ts';

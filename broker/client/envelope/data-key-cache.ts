@@ -4,7 +4,7 @@ import { LastmileError } from '../transport/errors.ts';
 import { type CallContext, withinDeadline } from '../transport/retry.ts';
 import { CLOCKS, type SvidClocks } from '../transport/svid.ts';
 import type { DataKeyCacheOptions } from '../transport/transport.ts';
-import type { SaltedVersion } from './envelope.ts';
+import type { SaltedVersion } from './settings.ts';
 
 export interface FetchedKey {
   readonly plaintext: Uint8Array;

@@ -5,6 +5,7 @@ import type { ByteSource } from './byte-source.ts';
 import { isTinkEnvelope, TINK_HINT } from './format-hint.ts';
 import { EnvelopeError, openFrames, sealAllFrames, sealFrames } from './frames.ts';
 import { isGuessLimited } from './guess-limit.ts';
+import type { ReaderSettings, SaltedVersion } from './settings.ts';
 
 export const DATA_KEY_BYTES = 32;
 const VERSIONS = [1, 2, 3, 4] as const;
@@ -21,8 +22,6 @@ const MAGIC_DIGESTS = { 3: sha256(MAGICS[3]), 4: sha256(MAGICS[4]) };
 const LABELS = { 1: labelOf(1), 2: labelOf(2), 4: labelOf(4) };
 
 type EnvelopeVersion = (typeof VERSIONS)[number];
-/** These versions derive each envelope's frame key from a salt, so envelopes can share a data key. */
-export type SaltedVersion = 3 | 4;
 
 export interface EnvelopeHeader {
   readonly version: EnvelopeVersion;
@@ -67,10 +66,6 @@ export function isWrappingAssociatedData(associatedData: Uint8Array): boolean {
  */
 export function isAesV3(version: EnvelopeVersion, wrapped: Uint8Array): boolean {
   return version === 3 && !isRsaCiphertext(wrapped);
-}
-
-export interface ReaderSettings {
-  readonly allowAesEnvelopeV3?: boolean | undefined;
 }
 
 /** Any result of `encrypt` without associated data can pass for the wrapped key of such an envelope. */

@@ -1,7 +1,7 @@
 /** Sends the requests of `re-encrypt`, and checks or adds the encryption context of Lastmile's own ciphertexts. */
 
 import type { LastmileClient, ReEncryptInput } from '../../../client/client.ts';
-import type { ReaderSettings } from '../../../client/envelope/envelope.ts';
+import type { ReaderSettings } from '../../../client/envelope/settings.ts';
 import { LastmileError } from '../../../client/transport/errors.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import { nonEmptyContext } from '../../../proto/context-limits.ts';
