@@ -226,10 +226,11 @@ export class ApprovalRequests {
    * entry may be in another broker's log or on a later day. @throws Failure AUDIT_UNAVAILABLE
    */
   async keepList(approvalRequirement: ApprovalRequirement): Promise<void> {
-    const list = listingOf(approvalRequirement)?.list;
-    if (list === undefined) return;
+    const listing = listingOf(approvalRequirement);
+    if (listing === undefined) return;
+    const digest = Buffer.from(listing.content.sha256, 'base64url').toString('hex');
     await this.#options.evidence
-      .keep(approvalRequirement.requester, 'manifest', list, approvalRequirement.key)
+      .keep(approvalRequirement.requester, 'manifest', listing.list, approvalRequirement.key, digest)
       .catch((error: unknown) => {
         throw auditFailure(error, 'no');
       });

@@ -105,6 +105,36 @@ describe('Sign', () => {
     }
   });
 
+  describe('with a checksum list', () => {
+    const manifest = Buffer.from(`${hash('sha256', MESSAGE)}  a\n`);
+    const whole = { key: 'app/k', algorithm: 'ES256', message: MESSAGE, manifest };
+    const named = { ...whole, manifest: hash('sha256', manifest, 'buffer') };
+    const UNKNOWN = { reason: 'REQUEST_INVALID', message: expect.stringContaining('send the whole list') };
+    beforeEach(() => fixture.create('app/k', 'ES256'));
+
+    it('takes a request that names its list for a retry of one that held it', async () => {
+      const requestId = Buffer.alloc(16, 1);
+      const first = await ask('Sign', { ...whole, requestId });
+      expect(first).toMatchObject({ manifestKept: true });
+      expect(await ask('Sign', { ...named, requestId })).toEqual(first);
+    });
+
+    it('keeps no list of a refused request', async () => {
+      await failureOf(ask('Sign', { ...whole, key: 'app/absent' }));
+      expect(await failureOf(ask('Sign', named))).toMatchObject(UNKNOWN);
+    });
+
+    it("does not find another workload's list", async () => {
+      await ask('Sign', whole);
+      expect(await failureOf(ask('Sign', named, callerOf(OTHER)))).toMatchObject(UNKNOWN);
+    });
+
+    it('keeps no list that is over the limit', async () => {
+      const response = await ask('Sign', { ...whole, manifest: Buffer.alloc(512 * 1024 + 1) });
+      expect(response).toMatchObject({ manifestKept: false });
+    });
+  });
+
   it('accepts an empty message, but rejects an empty digest or missing content', async () => {
     await fixture.create('app/k', 'ES256');
     const request = { key: 'app/k', algorithm: 'ES256' };

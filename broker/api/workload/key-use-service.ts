@@ -2,15 +2,16 @@
 
 import { asFailure, Failure } from '../../common/errors/failure.ts';
 import type { Caller } from '../../identity/caller.ts';
+import type { Call } from '../../keyuse/idempotency/call.ts';
 import type { Published } from '../../keyuse/operations/key-lookup.ts';
 import type { WatchedKey } from '../../keyuse/operations/key-watch.ts';
-import type { Signed } from '../../keyuse/operations/signing.ts';
 import type { Content } from '../../keyuse/request-validation.ts';
 import type { SignRequest__Output } from '../../proto/gen/lastmile/v1/SignRequest.ts';
 import { isResumed, isRolledBack, stateStamp } from '../../state/tables/key-rows.ts';
 import type { KeyUseHandlers } from '../wire/handler.ts';
 import { methodCodec } from '../wire/messages.ts';
 import { wireStatus } from '../wire/status.ts';
+import { KeptManifests } from './kept-manifests.ts';
 import type { KeyUse } from './key-use.ts';
 import { idempotentOperation, operationHandler } from './operation-handler.ts';
 import { type ReceiptSource, receiptHandler } from './receipts.ts';
@@ -38,11 +39,15 @@ export function keyUseHandlers(
       certification: request.openpgpCertification ?? undefined,
     }),
   );
-  const signed = ({ signature, version, leafIndex }: Signed) => ({
-    signature,
-    version,
-    log: log(leafIndex),
-  });
+  const manifests = new KeptManifests();
+  const signed = async (caller: Caller, call: Call, request: SignRequest__Output) => {
+    // A retry is the same request, whether it holds its list or names it.
+    const sent = request.manifest;
+    if (sent.length > 0) request.manifest = manifests.resolve(caller, sent);
+    const { signature, version, leafIndex } = await sign(caller, call, request);
+    const response = { signature, version, log: log(leafIndex) };
+    return manifests.keep(caller, sent) ? { ...response, manifestKept: true } : response;
+  };
 
   const publicKeyCodec = methodCodec('KeyUse', 'GetPublicKey');
   const listKeysCodec = methodCodec('KeyUse', 'ListKeys');
@@ -53,7 +58,7 @@ export function keyUseHandlers(
     ...typedHandlers(keyUse, typed, log),
 
     Sign: async (caller, call, payload) =>
-      signCodec.encode(signed(await sign(caller, call, signCodec.decode(payload)))),
+      signCodec.encode(await signed(caller, call, signCodec.decode(payload))),
 
     signStream: async (caller, makeCall, deadline, payload, onFailure) => {
       const request = streamCodec.decode(payload);
@@ -67,7 +72,7 @@ export function keyUseHandlers(
         const call = makeCall(own, request.traceparent);
         if (request.sign === null || request.sign === undefined)
           throw new Failure('REQUEST_INVALID', 'sign is missing');
-        return streamCodec.encode({ requestId, signed: signed(await sign(caller, call, request.sign)) });
+        return streamCodec.encode({ requestId, signed: await signed(caller, call, request.sign) });
       } catch (error) {
         const { code, message, details } = wireStatus(onFailure(asFailure(error)));
         return streamCodec.encode({ requestId, error: { code, message, details } });

@@ -9,9 +9,9 @@ import { LRUCache } from 'lru-cache';
 import { escapeHidden } from '../../../policy/names/display-text.ts';
 import type { DigestedContent } from '../../audit/entry/entry.ts';
 
-/** Every request carries the whole list, so the traffic grows with the square of its length. */
+/** Every proof holds the whole list, so their total size grows with the square of its length. */
 export const MAX_MANIFEST_FILES = 2000;
-const MAX_MANIFEST_BYTES = 512 * 1024;
+export const MAX_MANIFEST_BYTES: number = 512 * 1024;
 /** Control, format and line-separator characters would let one name look like several lines. */
 const LINE = /^((?:[0-9a-f]{32}){2,4}) {2}([^\p{C}\p{Zl}\p{Zp}]+)$/u;
 

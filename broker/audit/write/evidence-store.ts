@@ -36,8 +36,13 @@ export class EvidenceStore {
   }
 
   /** Stores the evidence. Resolves once the bytes and their entry are durable. @throws AuditError */
-  keep(workload: string, kind: string, bytes: Uint8Array, key?: string): Promise<void> {
-    const digest = hash('sha256', bytes);
+  keep(
+    workload: string,
+    kind: string,
+    bytes: Uint8Array,
+    key?: string,
+    digest: string = hash('sha256', bytes),
+  ): Promise<void> {
     if (this.#day !== today()) {
       this.#day = today();
       this.#kept.clear();

@@ -34,7 +34,7 @@ export interface SignRequest {
   readonly certification?: Certification | undefined;
 }
 
-export interface Signed extends CompletedUse {
+interface Signed extends CompletedUse {
   readonly signature: Uint8Array;
 }
 

@@ -6,10 +6,12 @@ export interface SignResponse {
   'signature'?: (Buffer | Uint8Array | string);
   'version'?: (number);
   'log'?: (_lastmile_v1_LogPosition | null);
+  'manifestKept'?: (boolean);
 }
 
 export interface SignResponse__Output {
   'signature': (Buffer);
   'version': (number);
   'log': (_lastmile_v1_LogPosition__Output | null);
+  'manifestKept': (boolean);
 }
