@@ -78,6 +78,8 @@ export interface UseEvidence {
   readonly policy: HistoricalPolicy | undefined;
   /** The checksum list that the use cites. Undefined if it cites none, or if the list is unavailable. */
   readonly manifest?: Manifest | undefined;
+  /** Lets a caller that checks many uses of one approval remember the votes' signatures. */
+  readonly verifyVote?: typeof verifyVote;
 }
 
 export interface HistoricalPolicy {
@@ -182,7 +184,7 @@ async function checkVotes(evidence: UseEvidence, cited: CitedApproval): Promise<
   let requested = openedDocument(evidence.opened, cited);
   let act: ApprovalRequest | undefined;
   for (const [i, entry] of evidence.votes.entries()) {
-    const checked = await checkVote(entry, cited, i, evidence.use, requested);
+    const checked = await checkVote(entry, cited, i, evidence, requested);
     votes.push(checked.checked);
     if (checked.cast !== undefined) cast.push(checked.cast);
     act ??= checked.act;
@@ -268,7 +270,7 @@ async function checkVote(
   { leafIndex, entry }: ProvenEntry,
   cited: CitedApproval,
   at: number,
-  use: ProvenEntry,
+  { use, verifyVote: verify = verifyVote }: UseEvidence,
   requested: string | undefined,
 ): Promise<{
   readonly checked: CheckedVote;
@@ -304,7 +306,7 @@ async function checkVote(
     return bad('has a different signature from the one that was counted');
   try {
     const party = page === undefined ? undefined : { id: page.hostname, origins: [page.origin] };
-    const verification = await verifyVote(signature, key, document, party);
+    const verification = await verify(signature, key, document, party);
     if (verification === undefined) return bad('does not verify');
     const vote = { approver: about.approver, key, signature, leafIndex };
     const seat = citedPart(act, cited, at)?.groups;

@@ -60,10 +60,23 @@ export function verifyTlogProofOfLeaf(
   leaf: Uint8Array,
   keys: readonly VerifierKey[],
 ): TreeHead {
+  const head = signedHeadOf(proof, keys);
+  requireInclusion(proof, leaf, head);
+  return head;
+}
+
+/** The first half of `verifyTlogProof`. @throws TlogError unless one of `keys`, or a successor, signed the checkpoint */
+export function signedHeadOf(
+  { checkpoint, extra }: Pick<TlogProof, 'checkpoint' | 'extra'>,
+  keys: readonly VerifierKey[],
+): TreeHead {
   // Reject retired keys at any tree size, because a receipt does not prove that its tree is part of the log's history.
-  const head = verifyCheckpoint(proof.checkpoint, new TrustedKeys(keys, splitKeyLists(proof.extra)).current);
-  if (!verifyInclusion(proof.leafIndex, head.treeSize, leaf, head.rootHash, proof.hashes)) {
+  return verifyCheckpoint(checkpoint, new TrustedKeys(keys, splitKeyLists(extra)).current);
+}
+
+/** The second half of `verifyTlogProof`. @throws TlogError */
+export function requireInclusion({ leafIndex, hashes }: TlogProof, leaf: Uint8Array, head: TreeHead): void {
+  if (!verifyInclusion(leafIndex, head.treeSize, leaf, head.rootHash, hashes)) {
     throw new TlogError('the entry is not at that index of the log');
   }
-  return head;
 }

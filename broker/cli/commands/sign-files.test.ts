@@ -1,8 +1,9 @@
 import { execSync } from 'node:child_process';
 import { hash } from 'node:crypto';
-import { mkdirSync, writeFileSync } from 'node:fs';
+import { mkdirSync, statSync, utimesSync, writeFileSync } from 'node:fs';
 import { afterAll, beforeEach, expect, it, vi } from 'vitest';
 import { CommandLine } from '../../../test/fakes/commands/command-line.ts';
+import { refusal } from '../../../test/fakes/network/fake-broker.ts';
 
 const cli = await CommandLine.start();
 afterAll(() => cli.stop());
@@ -42,6 +43,54 @@ it('does not sign a file that changes while an earlier one is signed', async () 
   });
   expect(await signList(['a', 'b'])).toMatchObject(CHANGED);
   expect(sign).toHaveBeenCalledOnce();
+});
+
+it.each([1, 3 << 20])(
+  'notices a new last byte in a file of %i bytes that keeps its size and time',
+  async (size) => {
+    const content = Buffer.alloc(size);
+    writeFileSync(cli.path('b'), content);
+    const { atime, mtime } = statSync(cli.path('b'));
+    sign.mockImplementation(() => {
+      writeFileSync(cli.path('b'), content.fill(1, size - 1));
+      utimesSync(cli.path('b'), atime, mtime);
+      return SIGNED;
+    });
+    expect(await signFiles('a b')).toMatchObject(CHANGED);
+    expect(sign).toHaveBeenCalledOnce();
+  },
+);
+
+it('keeps a file that appears under the name of a signature while it is made', async () => {
+  sign.mockImplementation(() => {
+    writeFileSync(cli.path('a.sig'), 'other');
+    return SIGNED;
+  });
+  expect(await signFiles('a')).toMatchObject({ code: 2, err: expect.stringContaining('not a signature') });
+});
+
+const KEPT = { ...SIGNED, manifestKept: true };
+const sentLists = () => sign.mock.calls.map(([{ manifest }]) => (manifest.length === 32 ? 'digest' : 'list'));
+
+it.each([
+  ['once to a broker that keeps it', KEPT, ['list', 'digest', 'digest']],
+  ['each time to a broker that does not keep it', SIGNED, ['list', 'list', 'list']],
+])('sends the list %s', async (_when, response, sent) => {
+  sign.mockReturnValue(response);
+  expect(await signList(['a', 'b', 'sub/a'])).toMatchObject({ code: 0 });
+  expect(sentLists()).toEqual(sent);
+});
+
+it('repeats a request with the list if the broker has lost it', async () => {
+  sign.mockReturnValue(KEPT).mockReturnValueOnce(KEPT);
+  sign.mockImplementationOnce(() => {
+    throw refusal('REQUEST_INVALID', 'no');
+  });
+  expect(await signList(['a', 'b', 'sub/a'])).toMatchObject({ code: 0 });
+  expect(sentLists()).toEqual(['list', 'digest', 'list', 'digest']);
+  const [[first], [named], [repeated]] = sign.mock.calls;
+  expect(named.manifest).toEqual(hash('sha256', first.manifest, 'buffer'));
+  expect(repeated.requestId).toEqual(named.requestId);
 });
 
 it.each([

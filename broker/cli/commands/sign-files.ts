@@ -1,7 +1,7 @@
 /** Defines `lastmile sign-files`, which signs the files of a release under one approval. */
 
 import { hash, randomUUID } from 'node:crypto';
-import { stat } from 'node:fs/promises';
+import { statSync } from 'node:fs';
 import { resolve } from 'node:path';
 import type { Command } from 'commander';
 import { signedHashOf } from '../../../hsm-adapters/algorithms.ts';
@@ -25,8 +25,10 @@ import {
   selectFiles,
 } from '../input/release-files.ts';
 import { callWithApproval, KEY_USE_OPTIONS } from '../input/request-options.ts';
-import { formatProof, proofOfSignature, warnIfUnapproved } from '../proof/fetch-proof.ts';
+import { proofOfSignature, warnIfUnapproved } from '../proof/fetch-proof.ts';
 import { warnOfGateRefusals } from '../proof/gate-preflight.ts';
+import { ListSigner } from '../proof/list-signer.ts';
+import { formatApproval, formatUse, type Proof } from '../proof/proof-file.ts';
 import { checkOutputs, proofOutput, signatureOutput, withoutOutputs } from '../proof/release-outputs.ts';
 import { WORKLOAD } from '../runner/connections.ts';
 import { commandsOf, type Input } from '../runner/runner.ts';
@@ -55,7 +57,7 @@ interface FileResult extends Signed {
 interface SignedFile {
   readonly file: ReleaseFile;
   /** The list under which it was signed. */
-  readonly manifest: Buffer;
+  readonly list: ListSigner;
   result: FileResult;
 }
 
@@ -98,7 +100,7 @@ export function addSignFiles(program: Command, context: CliContext): void {
       const files = given && inputs.length > 0 ? selectFiles(context, given, inputs) : listed;
       const requestId = flags.requestId ?? randomUUID();
       const release = { context, say, flags: { ...flags, requestId, keyVersion }, client, key, algorithm };
-      const manifest = manifestOf(listed);
+      const list = new ListSigner(client, manifestOf(listed));
       await checkFiles(release, files);
       if (flags.proof === true) await warnOfGateRefusals(context, files, listed);
       await checkOutputs(context, files, listed, flags);
@@ -106,7 +108,7 @@ export function addSignFiles(program: Command, context: CliContext): void {
       const ordered = await unprovenFirst(release, files);
       const signed: SignedFile[] = [];
       try {
-        for await (const one of signAll(release, ordered, manifest, files.length === listed.length)) {
+        for await (const one of signAll(release, ordered, list, files.length === listed.length)) {
           signed.push(one);
         }
       } catch (error) {
@@ -131,9 +133,10 @@ async function checkFiles(
 ): Promise<void> {
   for (const file of files) {
     if (flags.list !== undefined) await requireUnchanged(context, file);
-    const { size } = await stat(resolve(context.cwd, file.path));
     const own = signedHashOf(algorithm);
-    if (hashNameOf(file) !== own && (hashNameOf(file) !== 'sha256' || size > MAX_MESSAGE_BYTES / 2))
+    if (hashNameOf(file) === own) continue;
+    const { size } = statSync(resolve(context.cwd, file.path));
+    if (hashNameOf(file) !== 'sha256' || size > MAX_MESSAGE_BYTES / 2) {
       throw new CliError(
         EXIT.usage,
         `${algorithm} cannot sign \`${file.name}\` by its ${hashNameOf(file)} digest`,
@@ -143,6 +146,7 @@ async function checkFiles(
             : 'use an ECDSA or RSA key, or a SHA-256 list of files up to 512 KiB',
         },
       );
+    }
   }
 }
 
@@ -167,7 +171,7 @@ async function unprovenFirst(
 async function* signAll(
   release: Release,
   files: readonly ReleaseFile[],
-  manifest: Buffer,
+  list: ListSigner,
   isWhole = false,
 ): AsyncGenerator<SignedFile> {
   const { stderr } = release.context;
@@ -175,7 +179,7 @@ async function* signAll(
   const spent: ReleaseFile[] = [];
   for (const file of files) {
     try {
-      yield { file, manifest, result: await signOne(release, file, manifest) };
+      yield { file, list, result: await signOne(release, file, list) };
       signed++;
     } catch (error) {
       if (!(error instanceof LastmileError)) throw error;
@@ -194,7 +198,7 @@ async function* signAll(
     stderr,
     `an earlier attempt used the approval for ${spent.length} of the files: asking again\n`,
   );
-  yield* signAll(release, spent, isWhole ? manifest : manifestOf(spent));
+  yield* signAll(release, spent, isWhole ? list : new ListSigner(release.client, manifestOf(spent)));
 }
 
 /**
@@ -224,27 +228,26 @@ async function withRemainingFiles(
 }
 
 async function signOne(
-  { context, say, flags, client, key, algorithm }: Release,
+  { context, say, flags, key, algorithm }: Release,
   file: ReleaseFile,
-  manifest: Buffer,
+  list: ListSigner,
 ): Promise<FileResult> {
   await requireUnchanged(context, file);
   const input = {
     key,
     ...optionalVersion(flags.keyVersion),
     algorithm,
-    manifest,
-    signatureFormat: flags.der === true ? ('der' as const) : ('raw' as const),
+    signatureFormat: flags.der === true ? (1 as const) : (0 as const),
     ...(hashNameOf(file) === signedHashOf(algorithm)
       ? { digest: Buffer.from(file.digest, 'hex') }
       : { message: await readFileBytes(context, file.path, MAX_MESSAGE_BYTES) }),
   };
   let calls = 0;
   // Each file needs its own idempotency key, and another if an earlier attempt tied it to an approval that has ended.
-  let seed = `${flags.requestId}\n${key}@${flags.keyVersion}\n${file.name}\n${manifest}`;
+  let seed = `${flags.requestId}\n${key}@${flags.keyVersion}\n${file.name}\n${list.sha256}`;
   const sign = (options: CallOptions): Promise<Signed> => {
     calls++;
-    return client
+    return list
       .sign(input, { ...options, requestId: hash('sha256', seed, 'buffer') })
       .catch((error: unknown) => {
         const isTied =
@@ -269,15 +272,20 @@ async function signOne(
 /** Runs after the last signature, so that one checkpoint of the audit log covers every receipt. */
 async function saveProofs(release: Release, files: readonly SignedFile[]): Promise<void> {
   const { context, say, flags, client } = release;
+  let earlier: Proof | undefined;
+  let approval: Buffer = Buffer.alloc(0);
   for (const signed of files) {
-    const proof = await proofOfSignature(context, client, signed.result, async () => {
-      signed.result = await signOne(release, signed.file, signed.manifest);
+    const signAgain = async (): Promise<Signed> => {
+      signed.result = await signOne(release, signed.file, signed.list);
       return signed.result;
-    });
-    if (signed === files[0]) warnIfUnapproved(context, proof);
+    };
+    const proof = await proofOfSignature(context, client, signed.result, signAgain, earlier);
+    if (earlier === undefined) warnIfUnapproved(context, proof);
+    if (proof.votes !== earlier?.votes) approval = formatApproval(proof);
+    earlier = proof;
     const output = proofOutput(signed.file.path, flags);
     const out = output.path;
-    await writeDerivedOutput(context, output, formatProof(proof));
+    await writeDerivedOutput(context, output, formatUse(proof), approval);
     signed.result = { ...signed.result, proof: out };
     await say(`${printable(out)}\n`);
   }

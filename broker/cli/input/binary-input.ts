@@ -3,7 +3,7 @@
 import { isUtf8 } from 'node:buffer';
 import { ByteSource } from '../../client/envelope/byte-source.ts';
 import { CliError, EXIT } from '../../common/errors/cli-error.ts';
-import { decodeText, InputFileError } from '../../common/text/decode.ts';
+import { decodeText, encodingOf, InputFileError } from '../../common/text/decode.ts';
 import { fromHexOrBase64, isSurelyText } from '../../common/text/encoded-bytes.ts';
 import type { CliContext } from '../shared/context.ts';
 import { inputName, openInput, readFileBytes } from './files.ts';
@@ -43,6 +43,8 @@ const LABELLED = [
 function textOf(content: Buffer, name: string, noun: Noun): string | undefined {
   // The header of a ciphertext names its key.
   if (noun === 'ciphertext' && isCiphertextStart(content)) return undefined;
+  // The decoder's error would cost as much as verifying a signature.
+  if (encodingOf(content) === 'utf-8' && !isUtf8(content) && !isSurelyText(content)) return undefined;
   let text: string;
   try {
     text = decodeText(content, name);

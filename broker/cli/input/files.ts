@@ -6,6 +6,7 @@ import {
   fstatSync,
   rmSync,
   type Stats,
+  statSync,
   writeFileSync,
   writeSync,
 } from 'node:fs';
@@ -20,7 +21,7 @@ import { syncDirectory } from '../../common/fs/replace-file.ts';
 import { descriptorChunks, fileChunks, inputChunks } from '../../common/fs/reused-chunks.ts';
 import { UnfinishedFiles, uninterrupted } from '../../common/fs/unfinished-files.ts';
 import { decodePem, decodeText, InputFileError } from '../../common/text/decode.ts';
-import { readBytes } from '../../common/text/read-file.ts';
+import { readBytes, readBytesSync } from '../../common/text/read-file.ts';
 import type { CliContext } from '../shared/context.ts';
 import { printable, write } from '../shared/output.ts';
 import { cannotWrite, descriptorOf, temporaryIn } from '../shared/output-target.ts';
@@ -54,7 +55,9 @@ async function* reusedChunks(context: CliContext, file: string): AsyncGenerator<
 
 export async function readFileBytes(context: CliContext, file: string, maxBytes: number): Promise<Buffer> {
   try {
-    return await readBytes(resolve(context.cwd, file), maxBytes);
+    const path = resolve(context.cwd, file);
+    // Only a pipe or a device can keep a read waiting, and the thread pool costs more than a small file.
+    return statSync(path).isFile() ? readBytesSync(path, maxBytes) : await readBytes(path, maxBytes);
   } catch (cause) {
     if (cause instanceof InputFileError)
       throw new CliError(EXIT.usage, `\`${file}\` is larger than ${maxBytes} bytes`, { cause });
@@ -96,12 +99,15 @@ export async function readAtMost(source: ByteSource, maxBytes: number, tooLarge:
 }
 
 /** Follows symbolic links. @throws CliError with exit code 2 for a directory, a pipe or a device */
-export async function requireRegularFile(context: CliContext, file: string): Promise<void> {
-  const status = await stat(resolve(context.cwd, file)).catch((cause: unknown) => {
+export function requireRegularFile(context: CliContext, file: string): Stats {
+  let status: Stats;
+  try {
+    status = statSync(resolve(context.cwd, file));
+  } catch (cause) {
     throw cannotRead(file, cause);
-  });
+  }
   if (status.isDirectory()) throw cannotRead(file, { code: 'EISDIR' });
-  if (status.isFile()) return;
+  if (status.isFile()) return status;
   throw new CliError(EXIT.usage, `\`${file}\` is a pipe or a device, not a regular file`, {
     advice: 'save its content to a file, and name that file',
   });

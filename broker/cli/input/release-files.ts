@@ -1,6 +1,6 @@
 /** Finds the files of `lastmile sign-files` on disk, and checks them against their checksum list. */
 
-import { createHash } from 'node:crypto';
+import { createCipheriv, createHash, type Hash, randomBytes } from 'node:crypto';
 import { existsSync } from 'node:fs';
 import { dirname, isAbsolute, join, relative, resolve } from 'node:path';
 import { ManifestError, parseManifest } from '../../approvals/request/manifest.ts';
@@ -8,7 +8,8 @@ import { CliError, EXIT } from '../../common/errors/cli-error.ts';
 import { decodeText } from '../../common/text/decode.ts';
 import type { CliContext } from '../shared/context.ts';
 import { type ListedFile, parseChecksumList } from './checksum-list.ts';
-import { inputName, readChunks, readInput, requireRegularFile } from './files.ts';
+import { inputName, readInput } from './files.ts';
+import { openRegularFile } from './regular-file.ts';
 
 export interface ReleaseFile extends ListedFile {
   /** Relative to the working directory. */
@@ -17,6 +18,15 @@ export interface ReleaseFile extends ListedFile {
 
 export const MAX_LIST_FILE_BYTES = 4 << 20;
 
+/**
+ * A file is read again before it is signed, because its size and times can hide a change. It is then compared by its
+ * GMAC, which costs a tenth of a hash. The key and the tags stay in this process, so nobody can aim for a collision.
+ */
+const TAG_KEY = randomBytes(16);
+const TAG_NONCE = Buffer.alloc(12);
+/** The tags of the files that were found to have their digests. */
+const tags = new WeakMap<ReleaseFile, string>();
+
 /** Returns the files in name order, so that a retried job makes the same list. */
 export async function hashFiles(
   context: CliContext,
@@ -24,8 +34,12 @@ export async function hashFiles(
   hash: string,
 ): Promise<ReleaseFile[]> {
   const files: ReleaseFile[] = [];
-  for (const name of names.toSorted())
-    files.push({ name, path: localPath(context, name), digest: await digestOf(context, name, hash) });
+  for (const name of names.toSorted()) {
+    const { digest, tag } = await digestOf(context, name, hash);
+    const file = { name, path: localPath(context, name), digest };
+    tags.set(file, tag);
+    files.push(file);
+  }
   return files;
 }
 
@@ -89,7 +103,8 @@ export function hashNameOf({ digest }: ListedFile): string {
 
 /** @throws CliError with exit code 4 if the file no longer has its listed digest */
 export async function requireUnchanged(context: CliContext, file: ReleaseFile): Promise<void> {
-  const digest = await digestOf(context, file.path, hashNameOf(file));
+  if (tags.has(file) && tags.get(file) === (await tagOf(context, file.path))) return;
+  const { digest, tag } = await digestOf(context, file.path, hashNameOf(file));
   if (digest !== file.digest)
     throw new CliError(
       EXIT.unverified,
@@ -98,14 +113,26 @@ export async function requireUnchanged(context: CliContext, file: ReleaseFile): 
         advice: 'restore the file, or make a new list, which needs a new approval',
       },
     );
+  tags.set(file, tag);
 }
 
-async function digestOf(context: CliContext, path: string, hash: string): Promise<string> {
-  // Each file is read again before it is signed, and a pipe would then seem to have changed.
-  await requireRegularFile(context, path);
-  const digest = createHash(hash);
-  for await (const chunk of readChunks(context, path)) digest.update(chunk);
-  return digest.digest('hex');
+async function digestOf(context: CliContext, path: string, algorithm: string) {
+  const hash = createHash(algorithm);
+  const tag = await tagOf(context, path, hash);
+  return { digest: hash.digest('hex'), tag };
+}
+
+/** Also feeds `hash`, so that both are of the same bytes. */
+async function tagOf(context: CliContext, path: string, hash?: Hash): Promise<string> {
+  // A pipe would seem to have changed when it is read again.
+  const file = await openRegularFile(context, path);
+  const gmac = createCipheriv('aes-128-gcm', TAG_KEY, TAG_NONCE);
+  await file.lendRest((piece) => {
+    gmac.setAAD(piece);
+    hash?.update(piece);
+  });
+  gmac.final();
+  return gmac.getAuthTag().toString('hex');
 }
 
 function localPath({ cwd }: CliContext, name: string): string {

@@ -1,6 +1,7 @@
 /** Fetches the proof of a signature from the broker whose audit log has the key use, and saves it. */
 
 import { citedApproval } from '../../approvals/audit/used-approval.ts';
+import { parseTlogProof } from '../../audit/tlog/tlog-proof.ts';
 import type { LastmileClient, Signed } from '../../client/client.ts';
 import type { LogPosition } from '../../client/inputs-and-results.ts';
 import { LastmileError } from '../../client/transport/errors.ts';
@@ -10,7 +11,7 @@ import type { GetReceiptResponse__Output } from '../../proto/gen/lastmile/v1/Get
 import { writeOutput } from '../input/files.ts';
 import type { CliContext } from '../shared/context.ts';
 import { printable, write } from '../shared/output.ts';
-import type { LoggedEntry, Proof } from './proof-file.ts';
+import { formatApproval, formatUse, type LoggedEntry, type Proof } from './proof-file.ts';
 
 const FORMAT = 'lastmile-proof-v1';
 
@@ -54,12 +55,8 @@ function asText({ entry, receipt }: { readonly entry: Uint8Array; readonly recei
   return { entry: Buffer.from(entry).toString(), receipt };
 }
 
-export function formatProof(proof: Proof): Buffer {
-  return Buffer.from(`${JSON.stringify(proof, undefined, 2)}\n`);
-}
-
 export async function writeProof(context: CliContext, file: string, proof: Proof): Promise<void> {
-  await writeOutput(context, file, [formatProof(proof)]);
+  await writeOutput(context, file, [formatUse(proof), formatApproval(proof)]);
 }
 
 /** Tells the signer now what a gate would tell the deployer later. */
@@ -74,25 +71,46 @@ export function warnIfUnapproved(context: CliContext, { use }: Proof): void {
 /**
  * Fetches the proof of a new signature. If the client has failed over since, the first broker's log is out of reach.
  * `signAgain` then repeats the request with its idempotency key, which needs no new votes, and replaces the signature.
+ *
+ * @param earlier another proof, whose approval is not fetched again if this signature cites the same
  */
 export async function proofOfSignature(
   context: CliContext,
   client: LastmileClient,
   signed: Signed,
   signAgain: () => Promise<Signed>,
+  earlier?: Proof,
 ): Promise<Proof> {
   let { log } = signed;
   try {
-    const response = await fetchReceipt(client, log, true).catch(async (error: unknown) => {
+    return await fetchProof(client, log, earlier).catch(async (error: unknown) => {
       if (!isOtherLog(error)) throw error;
       ({ log } = await signAgain());
-      return await fetchReceipt(client, log, true);
+      return await fetchProof(client, log, earlier);
     });
-    return proofOf(response);
   } catch (error) {
     const leaf = `${log.leafIndex}@${log.origin}`;
     const command = lastmile`receipt ${leaf} --proof FILE`;
     await write(context.stderr, `signed, but the proof is missing: get it with ${printable(command)}\n`);
     throw error;
   }
+}
+
+async function fetchProof(
+  client: LastmileClient,
+  log: LogPosition,
+  earlier: Proof | undefined,
+): Promise<Proof> {
+  if (earlier !== undefined) {
+    const use = asText(await fetchReceipt(client, log, false));
+    if (citationOf(use) === citationOf(earlier.use)) return { ...earlier, use };
+  }
+  return proofOf(await fetchReceipt(client, log, true));
+}
+
+/** Names all that the broker would return with the use. Leaf indexes hold only within one log. */
+function citationOf({ entry, receipt }: LoggedEntry): string {
+  const { opened, votes, manifest } = citedApproval(JSON.parse(entry)) ?? {};
+  const [origin] = parseTlogProof(receipt).checkpoint.split('\n', 1);
+  return JSON.stringify([origin, opened, votes, manifest]);
 }

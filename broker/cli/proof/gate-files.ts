@@ -2,12 +2,12 @@
 
 import { realpath } from 'node:fs/promises';
 import { resolve } from 'node:path';
-import { ByteSource } from '../../client/envelope/byte-source.ts';
 import { CliError, EXIT } from '../../common/errors/cli-error.ts';
-import { cannotRead, readChunks, requireRegularFile } from '../input/files.ts';
+import { cannotRead, requireRegularFile } from '../input/files.ts';
+import { openRegularFile } from '../input/regular-file.ts';
 import type { CliContext } from '../shared/context.ts';
 import { type ApprovedFile, checkRelease, GateRefusal, type Release } from './gate.ts';
-import { readProof } from './proof-file.ts';
+import type { ProofReader } from './proof-file.ts';
 import { dropSidecars, readSignature, type Sidecars, sidecarsOf } from './sidecars.ts';
 import type { Trust } from './trust-file.ts';
 
@@ -17,6 +17,7 @@ export interface Gate {
   readonly trustFile: string;
   readonly claims: Release['claims'];
   readonly proofDir: string | undefined;
+  readonly proofs: ProofReader;
 }
 
 export interface Passed {
@@ -36,13 +37,13 @@ export const isRefused = (verdict: Verdict): verdict is Refused => 'problem' in 
 
 /** @throws CliError with exit code 2 if an input is unreadable */
 export async function checkContent(
-  { context, trust, claims }: Gate,
+  { context, trust, claims, proofs }: Gate,
   name: string,
   file: Release['file'],
   sidecars: Sidecars,
 ): Promise<Verdict> {
   const signature = await readSignature(context, sidecars.signature);
-  const proof = await readProof(context, sidecars.proof);
+  const proof = await proofs.read(context, sidecars.proof);
   try {
     return { name, approved: await checkRelease({ file, signature, proof, claims }, trust) };
   } catch (error) {
@@ -56,12 +57,14 @@ export async function checkFiles(gate: Gate, names: readonly string[]): Promise<
   const verdicts: Verdict[] = [];
   for (const name of names) {
     const sidecars = sidecarsOf(name, gate.proofDir);
-    for (const path of [name, sidecars.signature, sidecars.proof]) {
-      await requireRegularFile(gate.context, path);
+    const file = await openRegularFile(gate.context, name);
+    try {
+      requireRegularFile(gate.context, sidecars.signature);
+      requireRegularFile(gate.context, sidecars.proof);
+      verdicts.push(await checkContent(gate, name, file, sidecars));
+    } finally {
+      await file.close();
     }
-    const file = new ByteSource(readChunks(gate.context, name));
-    const checking = checkContent(gate, name, file, sidecars);
-    verdicts.push(await checking.finally(() => file.close()));
   }
   return verdicts;
 }

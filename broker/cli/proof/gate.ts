@@ -8,8 +8,6 @@
 
 import { z } from 'zod';
 import { isSignatureAlgorithm } from '../../../hsm-adapters/algorithms.ts';
-import { compileLoadedPolicy } from '../../../policy/decide/compile.ts';
-import { quorumOfRule } from '../../../policy/decide/rule-quorum.ts';
 import { matchesPattern, spiffeIdSegments } from '../../../policy/rule/pattern.ts';
 import { spiffeIdOrUndefined } from '../../../policy/rule/scope.ts';
 import { type CheckedVote, type ProvenEntry, verifyApprovalUse } from '../../approvals/audit/logged-use.ts';
@@ -22,9 +20,9 @@ import {
 import { type Manifest, ManifestError, parseManifest } from '../../approvals/request/manifest.ts';
 import { membersOf } from '../../audit/tlog/bundle/references.ts';
 import { TlogError } from '../../audit/tlog/hash.ts';
-import { parseTlogProof, verifyTlogProof } from '../../audit/tlog/tlog-proof.ts';
 import type { ByteSource } from '../../client/envelope/byte-source.ts';
 import { sha256Text } from '../../keys/algorithms.ts';
+import { type EntryOfLog, GateCache } from './gate-cache.ts';
 import { fileNeeded, type GivenDigest } from './given-digest.ts';
 import type { LoggedEntry, Proof } from './proof-file.ts';
 import { type SignedFile, verifySignedFile } from './signed-file.ts';
@@ -40,10 +38,6 @@ export interface Release {
   readonly proof: Proof;
   /** Names and values of the claims that the approvers must have signed. */
   readonly claims: readonly (readonly [string, string])[];
-}
-
-interface EntryOfLog extends ProvenEntry {
-  readonly origin: string;
 }
 
 interface Entries {
@@ -78,28 +72,31 @@ const voteDetail = z.object({
   ]),
 });
 
+const caches = new WeakMap<Trust, GateCache>();
+
 /** @throws GateRefusal, or CliError with exit code 2 if a digest is not enough to decide */
 export async function checkRelease(release: Release, trust: Trust): Promise<ApprovedFile> {
-  const entries = provenEntries(release.proof, trust);
+  const cache = caches.getOrInsertComputed(trust, () => new GateCache(trust));
+  const entries = provenEntries(release.proof, cache);
   const request = requestIn(entries.opened);
   checkPins(request, trust);
   checkClaims(request, release.claims);
   const file = await checkSignature(release, request, trust);
-  const manifest = approvedManifest(request, release.proof);
+  const manifest = approvedManifest(request, release.proof, cache);
   const names = manifest === undefined ? [] : namesIn(manifest, file);
   if (names.length === 0 && !isContentOf(request, file)) throw otherContent(request, release.proof, file);
   checkUse(entries.use, file);
-  const votes = await checkVotes(entries, manifest, trust);
+  const votes = await checkVotes(entries, manifest, cache);
   for (const vote of votes) checkPasskey(vote, trust);
   return { request, file, manifest, names, votes, use: entries.use };
 }
 
-function provenEntries(proof: Proof, trust: Trust): Entries {
-  const use = provenEntry(proof.use, 'the key use', trust);
+function provenEntries(proof: Proof, cache: GateCache): Entries {
+  const use = provenEntry(proof.use, 'the key use', cache);
   if (proof.votes.length === 0) throw new GateRefusal('the proof has no votes');
   if (proof.request === undefined) throw new GateRefusal('the proof has no approval request');
-  const opened = provenEntry(proof.request, 'the approval request', trust);
-  const votes = proof.votes.map((vote, i) => provenEntry(vote, `vote ${i + 1}`, trust));
+  const opened = provenEntry(proof.request, 'the approval request', cache);
+  const votes = proof.votes.map((vote, i) => provenEntry(vote, `vote ${i + 1}`, cache));
   if ([opened, ...votes].some(({ origin }) => origin !== use.origin)) {
     throw new GateRefusal('the entries of the proof are from different audit logs');
   }
@@ -110,11 +107,9 @@ function provenEntries(proof: Proof, trust: Trust): Entries {
   return { use, opened, votes };
 }
 
-function provenEntry({ entry, receipt }: LoggedEntry, name: string, { logKeys }: Trust): EntryOfLog {
+function provenEntry(logged: LoggedEntry, name: string, cache: GateCache): EntryOfLog {
   try {
-    const inclusion = parseTlogProof(receipt);
-    const { origin } = verifyTlogProof(inclusion, Buffer.from(entry), logKeys);
-    return { origin, leafIndex: inclusion.leafIndex, entry: membersOf(JSON.parse(entry)) };
+    return cache.provenEntry(logged);
   } catch (error) {
     if (error instanceof TlogError) {
       throw new GateRefusal(`the receipt of ${name} is invalid: ${error.message}`);
@@ -185,11 +180,15 @@ async function checkSignature(
   );
 }
 
-function approvedManifest({ content }: ApprovalRequest, { manifest }: Proof): Manifest | undefined {
+function approvedManifest(
+  { content }: ApprovalRequest,
+  { manifest }: Proof,
+  cache: GateCache,
+): Manifest | undefined {
   if (content.kind !== 'manifest') return undefined;
   if (manifest === undefined) throw new GateRefusal('the proof lacks the checksum list that the votes name');
-  const bytes = Buffer.from(manifest);
-  if (sha256Text(bytes) !== content.sha256) {
+  const { bytes, sha256 } = cache.list(manifest);
+  if (sha256 !== content.sha256) {
     throw new GateRefusal("the proof's checksum list is not the one that the votes name");
   }
   try {
@@ -201,7 +200,7 @@ function approvedManifest({ content }: ApprovalRequest, { manifest }: Proof): Ma
 
 function namesIn(manifest: Manifest, { sha256, digest }: SignedFile): string[] {
   const lines = [sha256 ?? digest, digest].flatMap((one) => manifest.linesOfDigest(one));
-  return manifest.names.filter((_, i) => lines.includes(i + 1));
+  return [...new Set(lines)].sort((a, b) => a - b).flatMap((line) => manifest.names[line - 1] ?? []);
 }
 
 function isContentOf({ content }: ApprovalRequest, file: SignedFile): boolean {
@@ -244,7 +243,7 @@ function checkUse({ entry }: ProvenEntry, file: SignedFile): void {
 async function checkVotes(
   entries: Entries,
   manifest: Manifest | undefined,
-  { policy }: Trust,
+  cache: GateCache,
 ): Promise<readonly CheckedVote[]> {
   for (const [i, { entry }] of entries.votes.entries()) {
     if (!voteDetail.safeParse(entry['detail']).success) throw new GateRefusal(`vote ${i + 1} is malformed`);
@@ -253,10 +252,8 @@ async function checkVotes(
     ...entries,
     origin: entries.use.origin,
     manifest,
-    policy: {
-      policy: compileLoadedPolicy(policy, citedApproval(entries.use.entry)?.policy ?? ''),
-      quorumOf: (rule) => quorumOfRule(policy, rule),
-    },
+    policy: cache.policyAs(citedApproval(entries.use.entry)?.policy ?? ''),
+    verifyVote: cache.verifyVote,
   });
   for (const { approver, problem } of checked.votes) {
     if (problem !== undefined) throw new GateRefusal(`the vote of \`${approver}\` ${problem}`);

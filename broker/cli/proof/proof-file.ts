@@ -1,13 +1,14 @@
-/** Reads the proof of a signature, which docs/reference/approval-format.md describes. */
+/** Formats and reads the proof of a signature, which docs/reference/approval-format.md describes. */
 
 import { z } from 'zod';
 import { MAX_APPROVERS } from '../../../policy/schema/quorum-schema.ts';
 import { formatPath } from '../../../policy/source/source.ts';
 import { exceededEntryLimit, exceededJsonLimit } from '../../audit/tlog/json-limits.ts';
 import { CliError, EXIT } from '../../common/errors/cli-error.ts';
+import { decodeText } from '../../common/text/decode.ts';
 import { withJsonMistake } from '../../common/text/pasted.ts';
 import type { OutputForm } from '../input/derived-output.ts';
-import { readTextFile } from '../input/files.ts';
+import { readFileBytes } from '../input/files.ts';
 import type { CliContext } from '../shared/context.ts';
 
 const MAX_PROOF_BYTES = 8 * 1024 * 1024;
@@ -36,20 +37,55 @@ export type Proof = z.output<typeof proofSchema>;
 export const PROOF_FORM: OutputForm = {
   noun: 'proof',
   maxBytes: MAX_PROOF_BYTES,
-  matches(content) {
-    try {
-      parseProof(content.toString(), '');
-      return true;
-    } catch (error) {
-      if (error instanceof CliError) return false;
-      throw error;
-    }
-  },
+  matches: (content) => proofOrUndefined(content.toString()) !== undefined,
 };
 
-/** Checks only the file's form. @throws CliError with exit code 2, because an unreadable file shows no tampering */
-export async function readProof(context: CliContext, file: string): Promise<Proof> {
-  return parseProof(await readTextFile(context, file, MAX_PROOF_BYTES), file);
+/** What follows the key use in a proof. The proofs of one release share it, and it is most of their bytes. */
+type Approval = Omit<Proof, 'format' | 'use'>;
+
+/** A proof's file is this, followed by `formatApproval`. */
+export function formatUse({ format, use }: Pick<Proof, 'format' | 'use'>): Buffer {
+  return Buffer.from(JSON.stringify({ format, use }, undefined, 2).slice(0, -'\n}'.length));
+}
+
+export function formatApproval({ request, votes, manifest }: Approval): Buffer {
+  return Buffer.from(`,${JSON.stringify({ request, votes, manifest }, undefined, 2).slice('{'.length)}\n`);
+}
+
+/** Reads proofs in turn, and does not parse an approval again if its bytes are those of the previous proof's. */
+export class ProofReader {
+  #previous: { readonly approval: Approval; readonly bytes: Buffer } | undefined;
+
+  /** Checks only the file's form. @throws CliError with exit code 2, because an unreadable file shows no tampering */
+  async read(context: CliContext, file: string): Promise<Proof> {
+    const content = await readFileBytes(context, file, MAX_PROOF_BYTES);
+    const known = this.#withPreviousApproval(content);
+    if (known !== undefined) return known;
+    const proof = parseProof(decodeText(content, `\`${file}\``), file);
+    const { request, votes, manifest } = proof;
+    this.#previous = { approval: { request, votes, manifest }, bytes: formatApproval(proof) };
+    return proof;
+  }
+
+  /** Returns a proof only if `content` is exactly its formatted text. */
+  #withPreviousApproval(content: Buffer): Proof | undefined {
+    if (this.#previous === undefined) return undefined;
+    const { approval, bytes } = this.#previous;
+    if (!content.subarray(-bytes.length).equals(bytes)) return undefined;
+    const start = content.subarray(0, -bytes.length);
+    const own = proofOrUndefined(`${start},"votes":[]}`);
+    if (own === undefined || !formatUse(own).equals(start)) return undefined;
+    return { ...own, ...approval };
+  }
+}
+
+function proofOrUndefined(text: string): Proof | undefined {
+  try {
+    return parseProof(text, '');
+  } catch (error) {
+    if (error instanceof CliError) return undefined;
+    throw error;
+  }
 }
 
 function parseProof(text: string, file: string): Proof {

@@ -105,8 +105,13 @@ export function parsePublicKey(pem: string): KeyObject {
 }
 
 export function publicKeySha256(key: KeyObject): string {
-  return hash('sha256', key.export({ format: 'der', type: 'spki' }));
+  return keyDigests.getOrInsertComputed(key, () =>
+    hash('sha256', key.export({ format: 'der', type: 'spki' })),
+  );
 }
+
+/** Exporting a key costs more than verifying a signature with it. */
+const keyDigests = new WeakMap<KeyObject, string>();
 
 function parsePageOrigin(text: string): string {
   const url = URL.parse(text);

@@ -9,6 +9,7 @@ import { rejectUnusedOptions } from '../shared/unused-options.ts';
 import { answerForMany, answerForOne } from './gate-answer.ts';
 import { checkContent, checkFiles, type Gate, requireDistinct, withoutSidecars } from './gate-files.ts';
 import { formatDigest, parseGivenDigest } from './given-digest.ts';
+import { ProofReader } from './proof-file.ts';
 import { type Sidecars, sidecarsOf } from './sidecars.ts';
 import { readTrust } from './trust-file.ts';
 
@@ -66,10 +67,10 @@ async function verifyFile(context: CliContext, input: GateInput): Promise<Answer
   );
   const gate = await openGate(context, input);
   // A download can hold a pipe. Read one only where the command line names it, as it does with `<(…)`.
-  if (input.signature === undefined) await requireRegularFile(context, sidecars.signature);
-  if (input.proof === undefined) await requireRegularFile(context, sidecars.proof);
+  if (input.signature === undefined) requireRegularFile(context, sidecars.signature);
+  if (input.proof === undefined) requireRegularFile(context, sidecars.proof);
   if (file !== '-' && (input.signature === undefined || input.proof === undefined)) {
-    await requireRegularFile(context, file);
+    requireRegularFile(context, file);
   }
   return answerForOne(
     input.key,
@@ -97,7 +98,7 @@ async function openGate(
       `\`${trustFile}\` is the trust file of \`${trust.key}\`, not of \`${key}\``,
     );
   }
-  return { context, trust, trustFile, claims, proofDir };
+  return { context, trust, trustFile, claims, proofDir, proofs: new ProofReader() };
 }
 
 function parseClaim(text: string): [string, string] {
