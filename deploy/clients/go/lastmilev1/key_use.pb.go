@@ -88,6 +88,8 @@ type SignRequest struct {
 	SignatureFormat SignatureFormat       `protobuf:"varint,6,opt,name=signature_format,json=signatureFormat,proto3,enum=lastmile.v1.SignatureFormat" json:"signature_format,omitempty"`
 	// For a rule with `covers: manifest`: the checksum list that one approval covers, the same in each of its requests.
 	// Lines of `HEX  NAME`, at most 2,000 and 512 KiB. It must list `digest`, or the SHA-256 of `message`.
+	// After a response with `manifest_kept`, the 32 bytes of the list's SHA-256 can stand for it. If that fails with
+	// REQUEST_INVALID, repeat the request with the list and the same `request_id`.
 	Manifest []byte `protobuf:"bytes,7,opt,name=manifest,proto3" json:"manifest,omitempty"`
 	// Idempotency key: 16 to 64 bytes, unique per caller. A retry with the same id gets the same result and is not
 	// charged twice. Reusing the id for a different request is an error.
@@ -343,8 +345,10 @@ type SignResponse struct {
 	state     protoimpl.MessageState `protogen:"open.v1"`
 	Signature []byte                 `protobuf:"bytes,1,opt,name=signature,proto3" json:"signature,omitempty"`
 	// The version that signed.
-	Version       uint32       `protobuf:"varint,2,opt,name=version,proto3" json:"version,omitempty"`
-	Log           *LogPosition `protobuf:"bytes,3,opt,name=log,proto3" json:"log,omitempty"`
+	Version uint32       `protobuf:"varint,2,opt,name=version,proto3" json:"version,omitempty"`
+	Log     *LogPosition `protobuf:"bytes,3,opt,name=log,proto3" json:"log,omitempty"`
+	// True if the next request can name this one's `manifest` by its SHA-256.
+	ManifestKept  bool `protobuf:"varint,4,opt,name=manifest_kept,json=manifestKept,proto3" json:"manifest_kept,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -402,6 +406,13 @@ func (x *SignResponse) GetLog() *LogPosition {
 		return x.Log
 	}
 	return nil
+}
+
+func (x *SignResponse) GetManifestKept() bool {
+	if x != nil {
+		return x.ManifestKept
+	}
+	return false
 }
 
 type SignStreamRequest struct {
@@ -5150,11 +5161,12 @@ const file_lastmile_v1_key_use_proto_rawDesc = "" +
 	"\tsigned_at\x18\x03 \x01(\rR\bsignedAt\x12\x1e\n" +
 	"\n" +
 	"subpackets\x18\x04 \x03(\fR\n" +
-	"subpackets\"r\n" +
+	"subpackets\"\x97\x01\n" +
 	"\fSignResponse\x12\x1c\n" +
 	"\tsignature\x18\x01 \x01(\fR\tsignature\x12\x18\n" +
 	"\aversion\x18\x02 \x01(\rR\aversion\x12*\n" +
-	"\x03log\x18\x03 \x01(\v2\x18.lastmile.v1.LogPositionR\x03log\"\xb7\x01\n" +
+	"\x03log\x18\x03 \x01(\v2\x18.lastmile.v1.LogPositionR\x03log\x12#\n" +
+	"\rmanifest_kept\x18\x04 \x01(\bR\fmanifestKept\"\xb7\x01\n" +
 	"\x11SignStreamRequest\x12\x1d\n" +
 	"\n" +
 	"request_id\x18\x01 \x01(\tR\trequestId\x12,\n" +

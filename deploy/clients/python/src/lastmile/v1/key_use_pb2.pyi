@@ -56,14 +56,16 @@ class OpenPgpCertification(_message.Message):
     def __init__(self, public_key: _Optional[bytes] = ..., user_id: _Optional[bytes] = ..., signed_at: _Optional[int] = ..., subpackets: _Optional[_Iterable[bytes]] = ...) -> None: ...
 
 class SignResponse(_message.Message):
-    __slots__ = ("signature", "version", "log")
+    __slots__ = ("signature", "version", "log", "manifest_kept")
     SIGNATURE_FIELD_NUMBER: _ClassVar[int]
     VERSION_FIELD_NUMBER: _ClassVar[int]
     LOG_FIELD_NUMBER: _ClassVar[int]
+    MANIFEST_KEPT_FIELD_NUMBER: _ClassVar[int]
     signature: bytes
     version: int
     log: _common_pb2.LogPosition
-    def __init__(self, signature: _Optional[bytes] = ..., version: _Optional[int] = ..., log: _Optional[_Union[_common_pb2.LogPosition, _Mapping]] = ...) -> None: ...
+    manifest_kept: bool
+    def __init__(self, signature: _Optional[bytes] = ..., version: _Optional[int] = ..., log: _Optional[_Union[_common_pb2.LogPosition, _Mapping]] = ..., manifest_kept: bool = ...) -> None: ...
 
 class SignStreamRequest(_message.Message):
     __slots__ = ("request_id", "sign", "timeout_ms", "traceparent", "proof")
