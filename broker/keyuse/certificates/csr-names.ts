@@ -7,8 +7,8 @@ import { lastmile } from '../../common/command-hint.ts';
 import { invalid } from '../typed/invalid.ts';
 import { checkText } from './issuance/certificate-names.ts';
 import { SUBJECT_ATTRIBUTES, type SubjectAttribute } from './issuance/certificate-profile.ts';
-import { encoded } from './issuance/der.ts';
-import { extension, nameOf } from './issuance/tbs-certificate.ts';
+import { encoded, extension } from './issuance/der.ts';
+import { nameOf } from './issuance/tbs-certificate.ts';
 
 export interface CsrNames {
   /** A DER certificate, or empty. */
@@ -66,8 +66,12 @@ export function requestedTemplate(
     .join(', ')
     .slice(0, 1024);
   // The extension is critical if the subject is empty (RFC 5280, section 4.2.1.6).
-  const requested = extension(ALTERNATIVE_NAMES, texts.length === 0, new SubjectAlternativeName(others));
-  const extensions = others.length === 0 ? [] : [encoded(requested)];
+  const requested = extension(
+    ALTERNATIVE_NAMES,
+    texts.length === 0,
+    encoded(new SubjectAlternativeName(others)),
+  );
+  const extensions = others.length === 0 ? [] : [requested];
   return { name, subject: texts.join(', ').slice(0, 512).toWellFormed(), alternativeNames, extensions };
 }
 

@@ -9,7 +9,7 @@ import { Failure } from '../../common/errors/failure.ts';
 import { type KeyVersion, kidOf } from '../../keys/key-catalog.ts';
 import { distinct, distinctPublicKeys } from '../../keys/public-keys.ts';
 import { type CsrNames, type CsrTemplate, requestedTemplate } from './csr-names.ts';
-import { encoded, integer, sequence, signed, tagged } from './issuance/der.ts';
+import { encoded, extension, integer, sequence, signed, tagged } from './issuance/der.ts';
 import { type Issuer, issuersOf } from './issuance/issuer.ts';
 import { keyIdentifierOf } from './issuance/tbs-certificate.ts';
 import { algorithmIdentifier } from './issuance/x509-algorithms.ts';
@@ -19,8 +19,7 @@ import type { IssuerSigning } from './issuer-signing.ts';
 const COPIED: ReadonlySet<string> = new Set(['2.5.29.15', '2.5.29.17', '2.5.29.19', '2.5.29.37']);
 /** OBJECT IDENTIFIER 1.2.840.113549.1.9.14 (RFC 2985, section 5.4.2). */
 const EXTENSION_REQUEST = Buffer.from('06092a864886f70d01090e', 'hex');
-/** OBJECT IDENTIFIER 2.5.29.14. */
-const SUBJECT_KEY_IDENTIFIER = Buffer.from('0603551d0e', 'hex');
+const SUBJECT_KEY_IDENTIFIER = '2.5.29.14';
 
 interface IssuerCsr {
   readonly der: Uint8Array;
@@ -146,7 +145,7 @@ function requestInfo(
   publicKey: Uint8Array,
   keyId: Uint8Array,
 ): Uint8Array {
-  const identifier = sequence(SUBJECT_KEY_IDENTIFIER, tagged(0x04, tagged(0x04, keyId)));
+  const identifier = extension(SUBJECT_KEY_IDENTIFIER, false, tagged(0x04, keyId));
   const attribute = sequence(EXTENSION_REQUEST, tagged(0x31, sequence(...extensions, identifier)));
   return sequence(integer('0'), encoded(name), publicKey, tagged(0xa0, attribute));
 }

@@ -1,12 +1,20 @@
 /** Encodes the TBSCertList, the signed part of a CRL (RFC 5280, section 5.1). Times are Unix milliseconds. */
 
 import type { RevokedCertificate } from '../../state/tables/certificate-rows.ts';
-import { encoded, integer, sequence, tagged } from './issuance/der.ts';
+import {
+  authorityKeyIdentifier,
+  encoded,
+  extension,
+  integer,
+  sequence,
+  tagged,
+  time,
+} from './issuance/der.ts';
 import type { Issuer } from './issuance/issuer.ts';
 import { algorithmIdentifier } from './issuance/x509-algorithms.ts';
 
-/** The last arc of each extension's OID under 2.5.29. */
-const EXTENSIONS = { cRLNumber: 20, reasonCode: 21, authorityKeyIdentifier: 35 } as const;
+const CRL_NUMBER = '2.5.29.20';
+const REASON_CODE = '2.5.29.21';
 const VERSION_2 = '1';
 
 interface CrlPlan {
@@ -21,8 +29,8 @@ interface CrlPlan {
 
 export function tbsCrl({ issuer, jose, number, thisUpdate, nextUpdate, entries }: CrlPlan): Uint8Array {
   const extensions = sequence(
-    extension('authorityKeyIdentifier', sequence(tagged(0x80, issuer.keyIdentifier))),
-    extension('cRLNumber', integer(number.toString(16))),
+    authorityKeyIdentifier(issuer.keyIdentifier),
+    extension(CRL_NUMBER, false, integer(number.toString(16))),
   );
   return sequence(
     integer(VERSION_2),
@@ -41,18 +49,8 @@ export function crlEntries(rows: readonly RevokedCertificate[], thisUpdate: numb
   return Buffer.concat(
     rows.map(({ serial, revokedAt, reasonCode }) => {
       const reason =
-        reasonCode === 0 ? [] : [sequence(extension('reasonCode', Buffer.from([0x0a, 1, reasonCode])))];
+        reasonCode === 0 ? [] : [sequence(extension(REASON_CODE, false, Buffer.from([0x0a, 1, reasonCode])))];
       return sequence(integer(serial), time(Math.min(revokedAt, thisUpdate)), ...reason);
     }),
   );
-}
-
-function extension(name: keyof typeof EXTENSIONS, value: Uint8Array): Uint8Array {
-  return sequence(Buffer.from([0x06, 3, 0x55, 0x1d, EXTENSIONS[name]]), tagged(0x04, value));
-}
-
-/** Encodes UTCTime through 2049 and GeneralizedTime after that (section 5.1.2.4). */
-function time(at: number): Uint8Array {
-  const text = new Date(at).toISOString().replaceAll(/[-:T]|\.\d+/g, '');
-  return text < '2050' ? tagged(0x17, Buffer.from(text.slice(2))) : tagged(0x18, Buffer.from(text));
 }

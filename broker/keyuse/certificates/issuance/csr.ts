@@ -1,18 +1,26 @@
 /** Parses and verifies certificate signing requests (PKCS#10). */
 
-import { AsnConvert, AsnProp, AsnPropTypes } from '@peculiar/asn1-schema';
-import {
-  AlgorithmIdentifier,
-  Attribute,
-  type GeneralName,
-  Name,
-  SubjectPublicKeyInfo,
-} from '@peculiar/asn1-x509';
+import { isUtf8 } from 'node:buffer';
+import { AsnConvert } from '@peculiar/asn1-schema';
+import { AlgorithmIdentifier, GeneralName } from '@peculiar/asn1-x509';
 import { isMlDsaKeyType } from '../../../../policy/rule/certificate-purposes.ts';
 import { Failure } from '../../../common/errors/failure.ts';
 import { derElement, encodeDer } from '../../../common/text/der.ts';
+import { UTF8_STRING } from '../../../identity/x509/lineage.ts';
 import { invalid } from '../../typed/invalid.ts';
 import { SUBJECT_ATTRIBUTES, type SubjectAttribute } from './certificate-profile.ts';
+import {
+  contentOf,
+  type DerValue,
+  fieldsOf,
+  notCanonical,
+  oidOf,
+  parseExactly,
+  SEQUENCE,
+  SET,
+  valuesIn,
+} from './csr-der.ts';
+import { encoded, NAME_TAGS, PRINTABLE_STRING } from './der.ts';
 import { type RequestedExtensions, requestedExtensions } from './requested-extensions.ts';
 import { type SubjectKey, subjectKey } from './subject-key.ts';
 import { verifiesAsX509 } from './x509-algorithms.ts';
@@ -39,30 +47,12 @@ export interface CertificationRequest {
   readonly asked: RequestedExtensions;
 }
 
-// RFC 2986, section 4. Properties are declared with calls because decorators need a compiler.
-class RequestInfo {
-  version = 0;
-  subject: Name = new Name();
-  subjectPKInfo: SubjectPublicKeyInfo = new SubjectPublicKeyInfo();
-  attributes: Attribute[] | undefined = [];
+/** RFC 2986, section 4.2. */
+interface SignedRequest {
+  readonly info: DerValue;
+  readonly algorithm: AlgorithmIdentifier;
+  readonly signature: Uint8Array;
 }
-AsnProp({ type: AsnPropTypes.Integer })(RequestInfo.prototype, 'version');
-AsnProp({ type: Name })(RequestInfo.prototype, 'subject');
-AsnProp({ type: SubjectPublicKeyInfo })(RequestInfo.prototype, 'subjectPKInfo');
-AsnProp({ type: Attribute, repeated: 'set', context: 0, implicit: true, optional: true })(
-  RequestInfo.prototype,
-  'attributes',
-);
-
-class Request {
-  info: RequestInfo = new RequestInfo();
-  infoRaw: ArrayBuffer = new ArrayBuffer(0);
-  signatureAlgorithm: AlgorithmIdentifier = new AlgorithmIdentifier();
-  signature: ArrayBuffer = new ArrayBuffer(0);
-}
-AsnProp({ type: RequestInfo, raw: true })(Request.prototype, 'info');
-AsnProp({ type: AlgorithmIdentifier })(Request.prototype, 'signatureAlgorithm');
-AsnProp({ type: AsnPropTypes.BitString })(Request.prototype, 'signature');
 
 /**
  * Parses a DER PKCS#10 request (RFC 2986) and verifies its signature as proof of possession. Rejects unknown attributes
@@ -74,81 +64,87 @@ export function parseCsr(der: Uint8Array): CertificationRequest {
   if (der[0] === 0x2d) throw invalid('CSR is PEM: send the DER that is inside');
   if (!isOneValue(der)) throw invalid('CSR is not one DER value');
   try {
-    const request = AsnConvert.parse(der, Request);
-    const { info } = request;
-    if (info.version !== 0) throw invalid('CSR is of an unknown version');
-    if (!roundTrips(request)) throw invalid('CSR is not canonical DER, or has unrecognised content');
-    const key = subjectKey(new Uint8Array(AsnConvert.serialize(info.subjectPKInfo)));
+    const request = signedRequest(Buffer.from(der));
+    const { info, algorithm, signature } = request;
+    const [version, subject, publicKey, attributes] = fieldsOf(info, SEQUENCE, 4);
+    if (contentOf(version, 0x02).toString('hex') !== '00') throw invalid('CSR is of an unknown version');
+    if (publicKey === undefined) throw new TypeError('the public key is missing');
+    const key = subjectKey(publicKey.der);
     // Released versions accept such a CSR for the other key types, so those must keep working.
     if (isMlDsaKeyType(key.type) && !hasOnlyItsFields(request, der)) {
       throw invalid('CSR has a malformed signature, or content after it');
     }
-    const { signatureAlgorithm, signature, infoRaw } = request;
-    const isProven = verifiesAsX509(
-      signatureAlgorithm,
-      key.key,
-      new Uint8Array(infoRaw),
-      new Uint8Array(signature),
-    );
+    const isProven = verifiesAsX509(algorithm, key.key, info.der, signature);
     if (!isProven) throw invalid('signature of the CSR does not verify: no proof of possession of the key');
-    const asked = requestedExtensions(info.attributes ?? []);
-    return { key, subject: subjectOf(info.subject), names: namesOf(asked), asked };
+    // An empty attribute list should be encoded (RFC 2986, section 4.1), but some tools omit it.
+    const asked = requestedExtensions(attributes === undefined ? [] : fieldsOf(attributes, 0xa0));
+    return { key, subject: fieldsOf(subject, SEQUENCE).map(attributeOf), names: namesOf(asked), asked };
   } catch (error) {
     // Any parser error on untrusted bytes, including a stack overflow, counts as an invalid request.
     throw error instanceof Failure ? error : invalid('CSR cannot be read', error);
   }
 }
 
-/** True if the input is one definite-length value without trailing bytes. The parser does not check this. */
+/** True if the input is one definite-length value without trailing bytes. */
 function isOneValue(der: Uint8Array): boolean {
   const span = derElement(der, 0, 0x30);
   // The length has at most two bytes.
   return span?.end === der.length && span.start <= 4;
 }
 
-/** The parser skips unknown fields, so check that re-encoding the request gives the same bytes. */
-function roundTrips({ info, infoRaw }: Request): boolean {
-  const { attributes } = info;
-  // An empty attribute list should be encoded (RFC 2986, section 4.1), but some tools omit it.
-  const forms = attributes?.length === 0 ? [attributes, undefined] : [attributes];
-  return forms.some((form) =>
-    Buffer.from(AsnConvert.serialize(Object.assign(new RequestInfo(), info, { attributes: form }))).equals(
-      new Uint8Array(infoRaw),
-    ),
-  );
+/** Ignores further fields, and the signature's count of unused bits. The signature covers neither. */
+function signedRequest(der: Buffer): SignedRequest {
+  const [info, algorithm, bits, ...further] = valuesIn(der).flatMap(({ content }) => valuesIn(content));
+  if (info === undefined || algorithm === undefined || bits?.tag !== 0x03 || bits.content.readUInt8() > 7) {
+    throw new TypeError('a field is missing or malformed');
+  }
+  // This throws unless the field is well-formed ASN.1.
+  for (const field of further) AsnConvert.toString(field.der);
+  const signature = bits.content.subarray(1);
+  return { info, algorithm: AsnConvert.parse(algorithm.der, AlgorithmIdentifier), signature };
 }
 
-/** The parser skips a further field, and ignores the signature's count of unused bits. */
-function hasOnlyItsFields({ infoRaw, signatureAlgorithm, signature }: Request, der: Uint8Array): boolean {
-  const algorithm = new Uint8Array(AsnConvert.serialize(signatureAlgorithm));
-  const bits = encodeDer(0x03, Uint8Array.of(0), new Uint8Array(signature));
-  return encodeDer(0x30, new Uint8Array(infoRaw), algorithm, bits).equals(der);
+function hasOnlyItsFields({ info, algorithm, signature }: SignedRequest, der: Uint8Array): boolean {
+  const bits = encodeDer(0x03, Uint8Array.of(0), signature);
+  return encodeDer(SEQUENCE, info.der, encoded(algorithm), bits).equals(der);
 }
 
-function subjectOf(name: Name): readonly RequestedSubject[] {
-  return [...name].map((rdn) => {
-    const [attribute, ...more] = [...rdn];
-    if (attribute === undefined || more.length > 0) {
-      throw invalid('subject of the CSR has a name part that is empty or has several values');
-    }
-    const type = Object.entries(SUBJECT_ATTRIBUTES).find(([, oid]) => oid === attribute.type)?.[0];
-    if (type === undefined) throw invalid(`subject of the CSR has the attribute ${attribute.type}`);
-    const value = attribute.value.utf8String ?? attribute.value.printableString;
-    if (value === undefined)
-      throw invalid('subject of the CSR has text that is not UTF8String or PrintableString');
-    return { type: type as SubjectAttribute, value };
-  });
+function attributeOf(namePart: DerValue): RequestedSubject {
+  const [attribute, ...more] = fieldsOf(namePart, SET);
+  if (attribute === undefined || more.length > 0) {
+    throw invalid('subject of the CSR has a name part that is empty or has several values');
+  }
+  const [identifier, value] = fieldsOf(attribute, SEQUENCE, 2);
+  const given = oidOf(identifier);
+  const type = Object.entries(SUBJECT_ATTRIBUTES).find(([, oid]) => oid === given)?.[0];
+  if (type === undefined) throw invalid(`subject of the CSR has the attribute ${given}`);
+  return { type: type as SubjectAttribute, value: textOf(value) };
+}
+
+function textOf(value: DerValue | undefined): string {
+  if (value?.tag === PRINTABLE_STRING) return contentOf(value, PRINTABLE_STRING).toString('latin1');
+  if (value?.tag !== UTF8_STRING) {
+    throw invalid('subject of the CSR has text that is not UTF8String or PrintableString');
+  }
+  const bytes = contentOf(value, UTF8_STRING);
+  if (!isUtf8(bytes)) throw notCanonical();
+  return bytes.toString();
 }
 
 function namesOf({ alternativeNames }: RequestedExtensions): RequestedNames {
-  const names: readonly GeneralName[] = alternativeNames ?? [];
   const found = { dns: [] as string[], uri: [] as string[], email: [] as string[], ip: [] as string[] };
-  for (const name of names) {
-    if (name.dNSName !== undefined) found.dns.push(name.dNSName);
-    else if (name.uniformResourceIdentifier !== undefined) found.uri.push(name.uniformResourceIdentifier);
-    else if (name.rfc822Name !== undefined) found.email.push(name.rfc822Name);
-    else if (name.iPAddress !== undefined) found.ip.push(name.iPAddress);
-    else throw invalid('CSR requests a name that is not dNSName, URI, rfc822Name or iPAddress');
+  for (const name of alternativeNames) {
+    const text = contentOf(name, name.tag).toString('latin1');
+    if (name.tag === NAME_TAGS.dns) found.dns.push(text);
+    else if (name.tag === NAME_TAGS.uri) found.uri.push(text);
+    else if (name.tag === NAME_TAGS.email) found.email.push(text);
+    else found.ip.push(addressOf(name));
   }
   return found;
+}
+
+function addressOf({ der }: DerValue): string {
+  const { iPAddress } = parseExactly(der, GeneralName);
+  if (iPAddress !== undefined) return iPAddress;
+  throw invalid('CSR requests a name that is not dNSName, URI, rfc822Name or iPAddress');
 }

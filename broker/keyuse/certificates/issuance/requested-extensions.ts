@@ -3,20 +3,21 @@
  * dropped, so an applicant can rely on getting everything it asked for.
  */
 
-import { AsnConvert } from '@peculiar/asn1-schema';
-import {
-  type Attribute,
-  BasicConstraints,
-  ExtendedKeyUsage,
-  type Extension,
-  Extensions,
-  KeyUsage,
-  SubjectAlternativeName,
-  SubjectKeyIdentifier,
-} from '@peculiar/asn1-x509';
+import { Attribute, BasicConstraints, KeyUsage, SubjectKeyIdentifier } from '@peculiar/asn1-x509';
 import { invalid } from '../../typed/invalid.ts';
 import { extendedKeyUsages } from './certificate-lint.ts';
 import { type CertificateProfile, EXTENDED_KEY_USAGES } from './certificate-profile.ts';
+import {
+  contentOf,
+  type DerValue,
+  fieldsOf,
+  itemsIn,
+  notCanonical,
+  oidOf,
+  parseExactly,
+  SEQUENCE,
+  SET,
+} from './csr-der.ts';
 
 /** extensionRequest (RFC 2985, section 5.4.2), and Microsoft's equivalent with the same syntax. */
 const EXTENSION_REQUESTS: ReadonlySet<string> = new Set(['1.2.840.113549.1.9.14', '1.3.6.1.4.1.311.2.1.14']);
@@ -46,7 +47,8 @@ const OID = {
 } as const;
 
 export interface RequestedExtensions {
-  readonly alternativeNames: SubjectAlternativeName | undefined;
+  /** GeneralName values, which are still to be read. */
+  readonly alternativeNames: readonly DerValue[];
   /** Names from RFC 5280, section 4.2.1.3, such as `digitalSignature`. */
   readonly keyUsage: readonly string[] | undefined;
   /** OIDs. */
@@ -56,53 +58,63 @@ export interface RequestedExtensions {
 }
 
 /** @throws Failure REQUEST_INVALID for an unknown attribute or extension, or the parser's error for malformed DER */
-export function requestedExtensions(attributes: readonly Attribute[]): RequestedExtensions {
-  const requests = attributes.filter(({ type }) => EXTENSION_REQUESTS.has(type));
-  const other = attributes.find(({ type }) => !EXTENSION_REQUESTS.has(type) && !IGNORED_ATTRIBUTES.has(type));
-  if (other !== undefined)
-    throw invalid(`CSR has the attribute ${nameOf(other.type)}, which is not supported: leave it out`);
-  const [request, ...more] = requests;
-  const [value, ...others] = request?.values ?? [];
-  if (more.length > 0 || others.length > 0 || (request !== undefined && value === undefined))
+export function requestedExtensions(attributes: readonly DerValue[]): RequestedExtensions {
+  const requests: (readonly DerValue[])[] = [];
+  for (const attribute of attributes) {
+    const [identifier, values] = fieldsOf(attribute, SEQUENCE, 2);
+    const type = oidOf(identifier);
+    if (EXTENSION_REQUESTS.has(type)) requests.push(fieldsOf(values, SET));
+    else if (IGNORED_ATTRIBUTES.has(type)) parseExactly(attribute.der, Attribute);
+    else throw invalid(`CSR has the attribute ${nameOf(type)}, which is not supported: leave it out`);
+  }
+  const [values, ...more] = requests;
+  if (values === undefined) return read([]);
+  if (more.length > 0 || values.length !== 1)
     throw invalid('CSR requests extensions more than once, or has an empty extension request');
-  return read(value === undefined ? [] : [...parseExactly(value, Extensions)]);
+  return read(fieldsOf(values[0], SEQUENCE).map(extensionOf));
+}
+
+interface Extension {
+  readonly extnID: string;
+  readonly value: Buffer;
+}
+
+/** RFC 5280, section 4.1. The profile decides what is critical. DER omits that field if it is false. */
+function extensionOf(extension: DerValue): Extension {
+  const [identifier, ...rest] = fieldsOf(extension, SEQUENCE, 3);
+  if (rest.length === 2 && rest[0]?.der.toString('hex') !== '0101ff') throw notCanonical();
+  return { extnID: oidOf(identifier), value: contentOf(rest.at(-1), 0x04) };
 }
 
 function read(extensions: readonly Extension[]): RequestedExtensions {
-  const known = new Map<string, Extension>();
-  for (const extension of extensions) {
-    const { extnID } = extension;
+  const known = new Map<string, Buffer>();
+  for (const { extnID, value } of extensions) {
     const name = Object.entries(OID).find(([, oid]) => oid === extnID)?.[0];
     if (name === undefined)
       throw invalid(`CSR asks for the extension ${nameOf(extnID)}, which is not supported: leave it out`);
     if (known.has(name)) throw invalid(`CSR requests ${name} more than once`);
-    known.set(name, extension);
+    known.set(name, value);
   }
   const parsed = <T>(name: keyof typeof OID, type: new () => T): T | undefined => {
-    const extension = known.get(name);
-    return extension === undefined ? undefined : parseExactly(extension.extnValue.buffer, type);
+    const value = known.get(name);
+    return value && parseExactly(value, type);
+  };
+  const listed = (name: keyof typeof OID): readonly DerValue[] | undefined => {
+    const value = known.get(name);
+    return value && itemsIn(value);
   };
   const constraints = parsed('basicConstraints', BasicConstraints);
-  const purposes = parsed('extKeyUsage', ExtendedKeyUsage);
   const identifier = parsed('subjectKeyIdentifier', SubjectKeyIdentifier);
   return {
-    alternativeNames: parsed('subjectAltName', SubjectAlternativeName),
+    alternativeNames: listed('subjectAltName') ?? [],
     keyUsage: keyUsageNames(parsed('keyUsage', KeyUsage)),
-    extKeyUsage: purposes === undefined ? undefined : [...purposes],
+    extKeyUsage: listed('extKeyUsage')?.map(oidOf),
     basicConstraints:
       constraints === undefined
         ? undefined
         : { ca: constraints.cA, pathLength: constraints.pathLenConstraint },
     keyIdentifier: identifier === undefined ? undefined : new Uint8Array(identifier.buffer),
   };
-}
-
-/** The parser skips unknown fields, so check that re-encoding the value gives the same bytes. */
-function parseExactly<T>(der: ArrayBuffer, type: new () => T): T {
-  const read = AsnConvert.parse(der, type);
-  if (!Buffer.from(AsnConvert.serialize(read)).equals(new Uint8Array(der)))
-    throw invalid('CSR is not canonical DER, or has unrecognised content');
-  return read;
 }
 
 /** In bit order. */

@@ -290,7 +290,10 @@ function issuerFor(
   signing: Uint8Array,
   subject: SubjectKey | undefined,
 ): Issuer {
-  const publicKey = createPublicKey({ key: Buffer.from(signing), format: 'der', type: 'spki' });
+  // Importing a key is slow, and an issuer usually has the same bytes already.
+  const publicKey =
+    issuers.find(({ spki }) => spki.equals(signing))?.publicKey ??
+    createPublicKey({ key: Buffer.from(signing), format: 'der', type: 'spki' });
   const own = issuers.filter((candidate) => candidate.publicKey.equals(publicKey));
   if (own.length === 0) {
     const { id } = issuance.profile;

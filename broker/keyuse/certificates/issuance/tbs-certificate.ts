@@ -1,37 +1,35 @@
 /** Encodes the TBSCertificate, the signed part of a certificate. */
 
 import { hash, X509Certificate } from 'node:crypto';
-import { AsnConvert, OctetString } from '@peculiar/asn1-schema';
+import { AsnConvert } from '@peculiar/asn1-schema';
 import {
   type AlgorithmIdentifier,
-  AttributeTypeAndValue,
-  AttributeValue,
-  AuthorityKeyIdentifier,
   BasicConstraints,
-  CRLDistributionPoints,
-  DistributionPoint,
-  DistributionPointName,
   ExtendedKeyUsage,
-  Extension,
-  Extensions,
   GeneralName,
-  KeyIdentifier,
   KeyUsage,
   Name,
-  RelativeDistinguishedName,
-  SubjectAlternativeName,
-  SubjectKeyIdentifier,
-  SubjectPublicKeyInfo,
-  TBSCertificate,
-  Validity,
 } from '@peculiar/asn1-x509';
 import { alternativeNamesOf } from '../../../common/text/alternative-names.ts';
+import { uncheckedSpan } from '../../../common/text/der.ts';
 import { ORIGIN_OID, UTF8_STRING } from '../../../identity/x509/lineage.ts';
 import type { BuiltContent } from '../../typed-request.ts';
 import { extendedKeyUsages } from './certificate-lint.ts';
 import { type CertificateProfile, KEY_USAGES, SUBJECT_ATTRIBUTES } from './certificate-profile.ts';
 import type { RequestedNames, RequestedSubject } from './csr.ts';
-import { encoded, sequence, tagged } from './der.ts';
+import {
+  authorityKeyIdentifier,
+  encoded,
+  encodedOnce,
+  extension,
+  integer,
+  NAME_TAGS,
+  objectIdentifier,
+  PRINTABLE_STRING,
+  sequence,
+  tagged,
+  time,
+} from './der.ts';
 import { type Issuer, nameDigestOf } from './issuer.ts';
 import { keyIdentifier, type SubjectKey } from './subject-key.ts';
 
@@ -54,7 +52,7 @@ export interface CertificatePlan {
   readonly origin?: string | undefined;
 }
 
-const X509_V3 = 2;
+const X509_V3 = tagged(0xa0, integer('2'));
 const MAX_BYTES = 0xffff;
 /** These must be PrintableString (RFC 5280, appendix A.1). Other attributes use UTF8String (section 4.1.2.4). */
 const PRINTABLE: ReadonlySet<string> = new Set(['C', 'serialNumber']);
@@ -64,28 +62,27 @@ const PRINTABLE: ReadonlySet<string> = new Set(['C', 'serialNumber']);
  * something unintended. @throws Error on a mismatch
  */
 export function tbsCertificate(plan: CertificatePlan): Uint8Array {
-  const subject = nameOf(plan.subject);
-  const bytes = new Uint8Array(
-    AsnConvert.serialize(
-      new TBSCertificate({
-        version: X509_V3,
-        serialNumber: copy(plan.serial),
-        signature: plan.algorithm,
-        issuer: plan.issuer === SelfIssuer ? subject : plan.issuer.name,
-        validity: new Validity({ notBefore: new Date(plan.notBefore), notAfter: new Date(plan.notAfter) }),
-        subject,
-        subjectPublicKeyInfo: AsnConvert.parse(plan.key.spki, SubjectPublicKeyInfo),
-        extensions: extensionsOf(plan),
-      }),
-    ),
+  const subject = encodeName(plan.subject);
+  const bytes = sequence(
+    X509_V3,
+    tagged(0x02, plan.serial),
+    encodedOnce(plan.algorithm),
+    plan.issuer === SelfIssuer ? subject : encodedOnce(plan.issuer.name),
+    sequence(time(plan.notBefore), time(plan.notAfter)),
+    subject,
+    plan.key.spki,
+    tagged(0xa3, sequence(...extensionsOf(plan))),
   );
   verifyEncoding(plan, bytes);
   return bytes;
 }
 
-/** Method 1 of RFC 7093 (SHA-256), or of RFC 5280, section 4.2.1.2 (SHA-1). */
+/** Method 1 of RFC 7093 (SHA-256), or of RFC 5280, section 4.2.1.2 (SHA-1). `spki` must be valid DER. */
 export function keyIdentifierOf(spki: Uint8Array, digest: 'sha256' | 'sha1' = 'sha256'): Uint8Array {
-  const bits = new Uint8Array(AsnConvert.parse(spki, SubjectPublicKeyInfo).subjectPublicKey);
+  const algorithm = uncheckedSpan(spki, uncheckedSpan(spki, 1).start + 1);
+  const bitString = uncheckedSpan(spki, algorithm.end + 1);
+  // The first byte counts the unused bits.
+  const bits = spki.subarray(bitString.start + 1, bitString.end);
   return digest === 'sha1' ? hash('sha1', bits, 'buffer') : keyIdentifier(bits);
 }
 
@@ -112,76 +109,80 @@ export function certificateDisplayName(text: string): string {
 }
 
 export function nameOf(subject: readonly RequestedSubject[]): Name {
-  return new Name(
-    subject.map(
-      ({ type, value: text }) =>
-        new RelativeDistinguishedName([
-          new AttributeTypeAndValue({
-            type: SUBJECT_ATTRIBUTES[type],
-            value: new AttributeValue(PRINTABLE.has(type) ? { printableString: text } : { utf8String: text }),
-          }),
-        ]),
-    ),
-  );
+  return AsnConvert.parse(encodeName(subject), Name);
 }
 
-function extensionsOf(plan: CertificatePlan): Extensions {
-  const { profile, names, issuer, keyIdentifier: own } = plan;
+function encodeName(subject: readonly RequestedSubject[]): Buffer {
+  const parts = subject.map(({ type, value }) => {
+    const text = tagged(PRINTABLE.has(type) ? PRINTABLE_STRING : UTF8_STRING, Buffer.from(value));
+    return tagged(0x31, sequence(objectIdentifier(SUBJECT_ATTRIBUTES[type]), text));
+  });
+  return sequence(...parts);
+}
+
+function generalName(kind: keyof typeof NAME_TAGS, name: string): Buffer {
+  return tagged(NAME_TAGS[kind], Buffer.from(name, 'latin1'));
+}
+
+/** The extensions that are the same in every certificate of a profile. */
+interface ProfileExtensions {
+  readonly constraints: Buffer;
+  readonly usage: Buffer;
+  readonly purposes: Buffer | undefined;
+}
+
+const profileExtensions = new WeakMap<CertificateProfile, ProfileExtensions>();
+
+function encodeProfile(profile: CertificateProfile): ProfileExtensions {
   const { ca } = profile;
-  const constraints =
-    ca === undefined
-      ? new BasicConstraints()
-      : new BasicConstraints({
-          cA: true,
-          ...(ca.pathLength === undefined ? {} : { pathLenConstraint: ca.pathLength }),
-        });
+  const constraints = new BasicConstraints({ cA: ca !== undefined });
+  if (ca?.pathLength !== undefined) constraints.pathLenConstraint = ca.pathLength;
   const usage = profile.keyUsage.reduce((bits, name) => bits | (1 << KEY_USAGES[name]), 0);
-  const purposes = extendedKeyUsages(profile);
+  const purposes = new ExtendedKeyUsage([...extendedKeyUsages(profile)]);
+  return {
+    constraints: extension('2.5.29.19', true, encoded(constraints)),
+    usage: extension('2.5.29.15', true, encoded(new KeyUsage(usage))),
+    purposes: purposes.length === 0 ? undefined : extension('2.5.29.37', false, encoded(purposes)),
+  };
+}
+
+function extensionsOf(plan: CertificatePlan): readonly Buffer[] {
+  const { profile, names, issuer, keyIdentifier: own } = plan;
+  const { constraints, usage, purposes } = profileExtensions.getOrInsertComputed(profile, encodeProfile);
   const found = [
-    extension('2.5.29.19', true, constraints),
-    extension('2.5.29.15', true, new KeyUsage(usage)),
-    extension('2.5.29.14', false, new SubjectKeyIdentifier(copy(own))),
-    extension(
-      '2.5.29.35',
-      false,
-      new AuthorityKeyIdentifier({
-        keyIdentifier: new KeyIdentifier(copy(issuer === SelfIssuer ? own : issuer.keyIdentifier)),
-      }),
-    ),
+    constraints,
+    usage,
+    extension('2.5.29.14', false, tagged(0x04, own)),
+    authorityKeyIdentifier(issuer === SelfIssuer ? own : issuer.keyIdentifier),
   ];
-  if (purposes.length > 0) found.push(extension('2.5.29.37', false, new ExtendedKeyUsage([...purposes])));
+  if (purposes !== undefined) found.push(purposes);
   const general = [
-    ...names.dns.map((dNSName) => new GeneralName({ dNSName })),
-    ...names.uri.map((uniformResourceIdentifier) => new GeneralName({ uniformResourceIdentifier })),
-    ...names.email.map((rfc822Name) => new GeneralName({ rfc822Name })),
-    ...names.ip.map((iPAddress) => new GeneralName({ iPAddress })),
+    ...names.dns.map((name) => generalName('dns', name)),
+    ...names.uri.map((name) => generalName('uri', name)),
+    ...names.email.map((name) => generalName('email', name)),
+    ...names.ip.map((iPAddress) => encoded(new GeneralName({ iPAddress }))),
   ];
   if (general.length > 0) {
     // The extension is critical if the subject is empty (RFC 5280, section 4.2.1.6).
-    found.push(extension('2.5.29.17', plan.subject.length === 0, new SubjectAlternativeName(general)));
+    found.push(extension('2.5.29.17', plan.subject.length === 0, sequence(...general)));
   }
   if (issuer !== SelfIssuer && profile.crl?.baseUrl !== undefined) {
-    const fullName = [
-      new GeneralName({ uniformResourceIdentifier: `${profile.crl.baseUrl}${issuer.crlPath}` }),
-    ];
-    const point = new DistributionPoint({ distributionPoint: new DistributionPointName({ fullName }) });
-    found.push(extension('2.5.29.31', false, new CRLDistributionPoints([point])));
+    const fullName = tagged(0xa0, generalName('uri', `${profile.crl.baseUrl}${issuer.crlPath}`));
+    const point = sequence(tagged(0xa0, fullName));
+    found.push(extension('2.5.29.31', false, sequence(point)));
   }
   if (plan.origin !== undefined) {
     // Not critical, so that other verifiers accept the certificate.
-    const extnValue = new OctetString(copy(tagged(UTF8_STRING, Buffer.from(plan.origin))));
-    found.push(new Extension({ extnID: ORIGIN_OID, critical: false, extnValue }));
+    found.push(extension(ORIGIN_OID, false, tagged(UTF8_STRING, Buffer.from(plan.origin))));
   }
-  return new Extensions(found);
-}
-
-export function extension(extnID: string, critical: boolean, content: object): Extension {
-  return new Extension({ extnID, critical, extnValue: new OctetString(AsnConvert.serialize(content)) });
+  return found;
 }
 
 function verifyEncoding(plan: CertificatePlan, tbs: Uint8Array): void {
   if (tbs.length > MAX_BYTES) throw new Error('a certificate is longer than 64 KiB');
-  const read = new X509Certificate(sequence(tbs, encoded(plan.algorithm), tagged(0x03, new Uint8Array(65))));
+  const read = new X509Certificate(
+    sequence(tbs, encodedOnce(plan.algorithm), tagged(0x03, new Uint8Array(65))),
+  );
   const planned: readonly (readonly [what: string, isSo: boolean])[] = [
     ['serial', BigInt(`0x${read.serialNumber}`) === BigInt(`0x${Buffer.from(plan.serial).toString('hex')}`)],
     ['key', read.publicKey.equals(plan.key.key)],
@@ -216,8 +217,4 @@ function plannedNames({ dns, uri, email, ip }: RequestedNames): readonly string[
 function normaliseName(name: string): string {
   const address = /^IP Address:(.*:.*)$/.exec(name)?.[1];
   return address === undefined ? name : `IP Address:${new URL(`http://[${address}]`).hostname.slice(1, -1)}`;
-}
-
-function copy(bytes: Uint8Array): ArrayBuffer {
-  return new Uint8Array(bytes).buffer;
 }

@@ -47,8 +47,14 @@ const IDENTIFIERS: {
   ES256K: undefined,
 };
 
-/** Returns the AlgorithmIdentifier for a JOSE name (RFC 5758, 4055, 8410 and 9881). @throws Failure REQUEST_INVALID */
+const built = new Map<string, AlgorithmIdentifier>();
+
+/** Returns the shared AlgorithmIdentifier for a JOSE name (RFC 5758, 4055, 8410 and 9881). @throws Failure REQUEST_INVALID */
 export function algorithmIdentifier(jose: string): AlgorithmIdentifier {
+  return built.getOrInsertComputed(jose, buildIdentifier);
+}
+
+function buildIdentifier(jose: string): AlgorithmIdentifier {
   const identifier = isSignatureAlgorithm(jose) ? IDENTIFIERS[jose] : undefined;
   if (identifier === undefined) throw invalid(`${jose} does not sign certificates`);
   const [algorithm, parameters] = identifier;
