@@ -1,3 +1,4 @@
+import { hash } from 'node:crypto';
 import { once } from 'node:events';
 import { type AddressInfo, connect, createServer, type Socket } from 'node:net';
 import { Duplex } from 'node:stream';
@@ -234,4 +235,29 @@ test('does not overwrite frames that are buffered under socket backpressure', as
   }
   channel.end();
   expect(Buffer.concat(await far.toArray()).equals(Buffer.concat(sent))).toBe(true);
+});
+
+test('frees its copies of large frames, and changes no payload that a sender or receiver holds', async () => {
+  await using server = createServer().listen(0, '127.0.0.1');
+  await once(server, 'listening');
+  const near = connect((server.address() as AddressInfo).port, '127.0.0.1');
+  const [[far]] = (await Promise.all([once(server, 'connection'), once(near, 'connect')])) as [[Socket], []];
+  const write = vi.spyOn(near, 'write');
+  const held: Buffer[] = [];
+  const chunks: Buffer[] = [];
+  far.on('data', (chunk: Buffer) => chunks.push(chunk));
+  const sender = new FrameChannel(near, { frame: () => undefined, closed: () => undefined });
+  new FrameChannel(far, { frame: (_type, _id, payload) => held.push(payload), closed: () => undefined });
+  const sizes = [10, 1 << 20, 30_000, 65_527, 65_528, 1, 2 << 20, 20_000, 1 << 18, 5];
+  const payloads = () => [...sizes, ...sizes, ...sizes].map((size, id) => Buffer.alloc(size, `${id} `));
+  const sent = payloads();
+  for (const payload of sent) sender.send(7, 1, payload);
+  sender.end();
+  await Promise.all([once(near, 'close'), once(far, 'close')]);
+
+  const digests = (all: readonly Buffer[]) => all.map((payload) => hash('sha256', payload));
+  expect(digests(held)).toEqual(digests(payloads()));
+  expect(digests(sent)).toEqual(digests(payloads()));
+  expect(write.mock.calls.filter(([bytes]) => bytes.length === 0)).toHaveLength(12);
+  expect(Buffer.concat(chunks.filter((chunk) => chunk.length > 0)).length).toBeLessThan(5 << 20);
 });

@@ -2,6 +2,7 @@
 
 import { Socket } from 'node:net';
 import type { Duplex } from 'node:stream';
+import { countLargeBuffer, discard } from './memory-tuning.ts';
 
 /**
  * Layout: u32be length of the rest · u8 type · u32be id · payload. A reply repeats the id. Each protocol defines its
@@ -30,7 +31,6 @@ export class FrameError extends Error {
 }
 
 const OUT_BYTES = 1 << 16;
-const FLUSH_BYTES = 1 << 18;
 
 export class FrameChannel {
   readonly #stream: Duplex;
@@ -87,19 +87,16 @@ export class FrameChannel {
     for (const part of parts) length += part.byteLength;
     if (length + 5 > MAX_FRAME_BYTES) throw new FrameError(`frame of ${length} bytes is over the limit`);
     const total = HEADER_BYTES + length;
-    if (this.#out.length - this.#outLength < total) this.#grow(total);
-    const out = this.#out;
-    let at = this.#outLength;
-    at = out.writeUInt32BE(5 + length, at);
-    at = out.writeUInt8(type, at);
-    at = out.writeUInt32BE(id, at);
-    for (const part of parts) {
-      out.set(part, at);
-      at += part.byteLength;
+    if (total > OUT_BYTES) {
+      this.flush();
+      const frame = Buffer.allocUnsafe(total);
+      writeFrame(frame, 0, type, id, parts);
+      this.#stream.write(frame, () => this.#discard(frame));
+      return;
     }
-    this.#outLength = at;
+    if (this.#out.length - this.#outLength < total) this.#makeRoom(total);
+    this.#outLength = writeFrame(this.#out, this.#outLength, type, id, parts);
     this.#outFrames += 1;
-    if (at >= FLUSH_BYTES) this.flush();
   }
 
   flush(): void {
@@ -111,7 +108,7 @@ export class FrameChannel {
     // Usually the kernel has accepted all bytes, and the buffer is reused. A slowly filled buffer would be promoted to
     // the old generation and freed only by a full GC, which is rare in a worker.
     const isTaken = this.#stream instanceof Socket && this.#stream.writableLength === 0;
-    if (!isTaken || this.#out.buffer.byteLength > OUT_BYTES) {
+    if (!isTaken) {
       // The stream may still reference these bytes. Write the next frames after them, or to a new buffer.
       this.#out = this.#out.subarray(this.#outLength);
       if (this.#out.length < 1024) this.#out = Buffer.allocUnsafe(OUT_BYTES);
@@ -130,25 +127,33 @@ export class FrameChannel {
     this.#close(undefined);
   }
 
-  #grow(total: number): void {
+  #makeRoom(total: number): void {
     this.flush();
-    const room = Math.max(OUT_BYTES, total);
-    if (this.#out.length < room) this.#out = Buffer.allocUnsafe(room);
+    if (this.#out.length < total) this.#out = Buffer.allocUnsafe(OUT_BYTES);
+  }
+
+  /** A socket keeps no chunk that it has emitted or finished writing. Another kind of stream might. */
+  #discard(chunk: Buffer): void {
+    if (this.#stream instanceof Socket) discard(chunk);
   }
 
   #receive(chunk: Buffer): void {
     let at = this.#partial === undefined ? 0 : this.#complete(chunk);
+    let isLent = false;
     while (!this.#closed && chunk.length - at >= 4) {
       const total = this.#totalAt(chunk, at);
       if (total === undefined) return;
       if (chunk.length - at < total) {
         this.#startPartial(chunk.subarray(at), total);
-        return;
+        at = chunk.length;
+        break;
       }
+      isLent = true;
       this.#deliver(chunk.subarray(at, at + total));
       at += total;
     }
     if (!this.#closed && at < chunk.length) this.#startPartial(chunk.subarray(at), 4);
+    if (!isLent) this.#discard(chunk);
   }
 
   /** Appends to the incomplete frame. Returns the number of bytes consumed from `chunk`. */
@@ -172,6 +177,7 @@ export class FrameChannel {
 
   /** Allocates the whole frame at once, so that a peer that trickles bytes costs one buffer and no repeated copying. */
   #startPartial(begun: Buffer, total: number): void {
+    countLargeBuffer(total);
     this.#partial = Buffer.allocUnsafe(total);
     this.#partialLength = begun.copy(this.#partial);
   }
@@ -213,4 +219,23 @@ export class FrameChannel {
     this.#partial = undefined;
     this.#handlers.closed(error);
   }
+}
+
+/** Returns the offset after the frame. */
+function writeFrame(
+  out: Buffer,
+  start: number,
+  type: number,
+  id: number,
+  parts: readonly Uint8Array[],
+): number {
+  let at = start + HEADER_BYTES;
+  for (const part of parts) {
+    out.set(part, at);
+    at += part.byteLength;
+  }
+  out.writeUInt32BE(at - start - 4, start);
+  out.writeUInt8(type, start + 4);
+  out.writeUInt32BE(id, start + 5);
+  return at;
 }

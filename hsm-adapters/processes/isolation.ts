@@ -44,7 +44,7 @@ const COMMON_FLAGS = [
   '--no-experimental-sqlite',
   '--disable-sigusr1',
   '--disable-warning=ExperimentalWarning',
-  // For `collectAfterLoading`.
+  // For memory-tuning.ts.
   '--expose-gc',
   // Node strips types once, with WebAssembly. Optimising that code takes a quarter of startup and retains 15 MiB.
   ...(EXTENSION === '.ts' ? ['--liftoff-only'] : []),

@@ -22,3 +22,32 @@ export const KEEP_HEAP_WHEN_IDLE = '--no-memory-reducer';
 export function collectAfterLoading(): void {
   globalThis.gc?.({ type: 'major', execution: 'sync', flavor: 'last-resort' });
 }
+
+/** Below this size, freeing a buffer at once costs more than leaving it to the collector. */
+const MIN_DISCARDED_BYTES = 16 << 10;
+
+/**
+ * Frees a large buffer now. Such buffers hardly fill the young generation, so they would pile up until they cause a full
+ * collection. The caller must be the only owner. A forgotten view becomes empty, and never shows other bytes.
+ * Does nothing to a slice that leaves out more than `headerBytes`, because the rest may have other owners.
+ */
+export function discard(bytes: Uint8Array, headerBytes = 0): void {
+  if (bytes.length < MIN_DISCARDED_BYTES) return;
+  const { buffer } = bytes;
+  if (buffer instanceof ArrayBuffer && buffer.byteLength === headerBytes + bytes.length) buffer.transfer(0);
+}
+
+const SCAVENGE_BYTES = 8 << 20;
+let unscavengedBytes = 0;
+
+/**
+ * Counts a new buffer that cannot be discarded, because its last holder is unknown. Collecting the young generation
+ * frees such buffers long before they cause a full collection. Does nothing without `--expose-gc`.
+ */
+export function countLargeBuffer(bytes: number): void {
+  if (bytes < MIN_DISCARDED_BYTES) return;
+  unscavengedBytes += bytes;
+  if (unscavengedBytes < SCAVENGE_BYTES) return;
+  unscavengedBytes = 0;
+  globalThis.gc?.({ type: 'minor', execution: 'sync' });
+}

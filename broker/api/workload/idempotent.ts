@@ -1,6 +1,7 @@
 /** Decides how a retry of each request is recognised, so that no retry reveals a secret or tests a guess at one. */
 
 import { hash as digestNow } from 'node:crypto';
+import { discard } from '../../../hsm-adapters/processes/memory-tuning.ts';
 import type { PolicySet } from '../../../policy/decision.ts';
 import type { Caller } from '../../identity/caller.ts';
 import { actsFor } from '../../identity/caller-facts.ts';
@@ -61,11 +62,19 @@ function carriesSecret(name: string, { associatedData }: IdempotentRequest): boo
   return associatedData !== undefined && associatedData.length > 0;
 }
 
-function digestsOf(content: Buffer, secret: Uint8Array | undefined): RequestDigests {
-  return {
-    digest: digestNow('sha256', content, 'base64url') + UNKEYED_MARK,
-    keyedDigest: secret && digestNow('sha256', Buffer.concat([secret, content]), 'base64url'),
-  };
+function digestOf(...parts: readonly Uint8Array[]): string {
+  const content = Buffer.concat(parts);
+  const digest = digestNow('sha256', content, 'base64url');
+  discard(content);
+  return digest;
+}
+
+/** Discards `encoded`. */
+function digestsOf(start: Buffer, encoded: Buffer, secret: Uint8Array | undefined): RequestDigests {
+  const digest = digestOf(start, encoded) + UNKEYED_MARK;
+  const keyedDigest = secret && digestOf(secret, start, encoded);
+  discard(encoded);
+  return { digest, keyedDigest };
 }
 
 export function idempotentRunners(
@@ -86,7 +95,7 @@ export function idempotentRunners(
       const subject = actsFor(caller.identity);
       const start = subject === undefined ? prefix : Buffer.from(`${method} ${subject}\0`);
       const digests = (): RequestDigests =>
-        digestsOf(Buffer.concat([start, encode(request)]), isSecret ? undefined : secret.value);
+        digestsOf(start, encode(request), isSecret ? undefined : secret.value);
       return cache.once(caller, call, { id: request.requestId, method, isSecret, digests }, run);
     };
   };

@@ -52,3 +52,19 @@ it("authorises a retry with its own digest, not that of the connection's earlier
   expect(await sign('message', 'release')).toMatchObject({ signature });
   await expect(sign('message', 'nightly')).rejects.toMatchObject(DENIED);
 });
+
+it('recognises the retry of a large message, and no other message under its id', async () => {
+  const message = Buffer.alloc(1 << 20, 1);
+  const signOnce = (bytes: Buffer) => {
+    const request = { key, version: 0, algorithm: 'ES256', message: bytes, requestId: DIGEST };
+    const call = callFor();
+    const { once, signing } = fixture.keyUse;
+    return once('Sign')(caller, call, request, () =>
+      signing.sign(caller, call, { ...request, content: { kind: 'message', bytes }, der: false }),
+    );
+  };
+  const { signature } = await signOnce(message);
+  expect(Buffer.compare((await signOnce(message)).signature, signature)).toBe(0);
+  expect(message).toHaveLength(1 << 20);
+  await expect(signOnce(message.fill(2, message.length - 1))).rejects.toThrow('request_id');
+});

@@ -8,6 +8,7 @@ import {
 } from '@grpc/grpc-js';
 import { type FrameChannel, TIMED } from '../../../../hsm-adapters/processes/frame-channel.ts';
 import { InFlightRequests } from '../../../../hsm-adapters/processes/in-flight-requests.ts';
+import { countLargeBuffer, discard } from '../../../../hsm-adapters/processes/memory-tuning.ts';
 import { FairQueue } from '../../../common/fair-queue.ts';
 import type { Method } from '../../../proto/methods.ts';
 import {
@@ -19,7 +20,7 @@ import {
   REQUEST_HEADER_BYTES,
 } from '../protocol.ts';
 import type { ConnectionLifetimes } from './connection-lifetimes.ts';
-import type { IncomingStreams } from './incoming-streams.ts';
+import { type IncomingStreams, PREFIX_BYTES } from './incoming-streams.ts';
 import type { Connection, Listener } from './listener.ts';
 import {
   type CallFailure,
@@ -171,6 +172,10 @@ export class Calls implements CallHost {
       : [this.#header, withLength(credential), withLength(proof), payload];
     if (arrivedAt === undefined) this.#channel.send(type, id, ...parts);
     else this.#channel.send(type | TIMED, id, this.#timing.arrival(arrivedAt, traceparent), ...parts);
+    // HTTP/2 delivered the message in pieces, which share their memory with other streams.
+    countLargeBuffer(payload.length);
+    // grpc-js joined the message and its prefix in a buffer of their own, which the channel has now copied.
+    discard(payload, PREFIX_BYTES);
   }
 
   /** Sends queued requests round-robin by workload, as fast as the broker reads them. */

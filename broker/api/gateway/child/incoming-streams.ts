@@ -151,7 +151,7 @@ function sizeOf(headers: IncomingHttpHeaders): number {
   return size;
 }
 
-const PREFIX_BYTES = 5;
+export const PREFIX_BYTES = 5;
 /** Each buffered fragment of a message costs an object. Real client libraries send fragments of kilobytes. */
 const MIN_PIECE_BYTES = 256;
 const SMALL_PIECES = 64;
