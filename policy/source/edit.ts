@@ -1,5 +1,6 @@
 /** Edits YAML by splicing its text, so that comments and formatting elsewhere stay byte for byte. */
 
+import { isDeepStrictEqual } from 'node:util';
 import {
   Document,
   isCollection,
@@ -9,9 +10,9 @@ import {
   type Node,
   parse,
   parseDocument,
-  stringify,
   visit,
 } from 'yaml';
+import { parseYamlSource, type YamlSource } from './source.ts';
 
 export type YamlPath = readonly (string | number)[];
 
@@ -32,8 +33,8 @@ export function formatYaml(value: unknown): string {
 
 /** Sets a scalar or adds a value, creating its parents. An index equal to a list's length appends. @throws YamlEditError */
 export function setYamlValue(text: string, path: YamlPath, value: unknown): string {
-  return verified(text, path, (document, expected) => {
-    expected.setIn(path, structuredClone(value));
+  return verified(text, [path], (document, expected) => {
+    setIn(expected, path, value);
     const depth = path.findLastIndex((_, i) => document.hasIn(path.slice(0, i + 1))) + 1;
     const node = document.getIn(path.slice(0, depth), true) as Node;
     const added = path
@@ -85,24 +86,20 @@ export function removeYamlKey(text: string, path: YamlPath): string {
  * @throws YamlEditError
  */
 export function removeYamlValues(text: string, paths: readonly YamlPath[]): string {
-  const [first] = paths;
-  if (first === undefined) return text;
-  return verified(text, first, (document, expected) => {
+  if (paths.length === 0) return text;
+  return verified(text, paths, (document, expected) => {
     const spans: Span[] = [];
-    const deletions: (() => void)[] = [];
+    const gone = [...paths];
     for (const siblings of Map.groupBy(paths, (path) => JSON.stringify(path.slice(0, -1))).values()) {
       const parent = siblings[0]?.slice(0, -1) ?? [];
       const collection = document.getIn(parent) as Collection;
       const removed = new Set(siblings.map((path) => indexIn(collection, path.at(-1))));
       spans.push(...[...removed].map((index) => itemSpan(text, collection, index, removed)));
-      const copy = expected.getIn(parent) as Collection;
-      const gone = siblings.map((path) => copy.items[indexIn(copy, path.at(-1))]);
-      deletions.push(() => Object.assign(copy, { items: copy.items.filter((item) => !gone.includes(item)) }));
       if (collection.flow || removed.size < collection.items.length) continue;
       spans.push(keySpan(text, document, parent));
-      deletions.push(() => expected.deleteIn(parent));
+      gone.push(parent);
     }
-    for (const deletion of deletions) deletion();
+    for (const path of gone) setIn(expected, path, REMOVED);
     return spans.sort(([a], [b]) => b - a).reduce((rest, [from, to]) => splice(rest, from, to), text);
   });
 }
@@ -140,26 +137,59 @@ function keySpan(text: string, document: Document, [key]: YamlPath): Span {
   return [start, start + written.length];
 }
 
-const sorted = (value: unknown): string =>
-  stringify(value, { sortMapEntries: true, aliasDuplicateObjects: false });
+type Values = Record<string | number, unknown>;
 
-/** `edit` makes the same change to the text and to `expected`, a copy without aliases. The two must agree. */
+/** Marks a value that `plainCopy` leaves out, so that the indexes of other paths stay valid until then. */
+const REMOVED = Symbol('removed');
+
+/** Creates missing parents. @throws TypeError if a parent is a scalar */
+function setIn(parent: Values, [key = '', ...rest]: YamlPath, value: unknown): void {
+  if (rest.length === 0) {
+    parent[key] = value;
+    return;
+  }
+  if (!Object.hasOwn(parent, key)) parent[key] = typeof rest[0] === 'number' ? [] : Object.create(null);
+  setIn(parent[key] as Values, rest, value);
+}
+
+/** Returns a copy without prototypes, in which no two places share an object, as aliases do. */
+function plainCopy(value: unknown): unknown {
+  if (typeof value !== 'object' || value === null) return value;
+  if (Array.isArray(value)) return value.filter((item) => item !== REMOVED).map(plainCopy);
+  const copy: Values = Object.create(null);
+  for (const [name, field] of Object.entries(value)) {
+    if (field !== REMOVED && field !== undefined) copy[name] = plainCopy(field);
+  }
+  return copy;
+}
+
+/** The strict parser is much faster for a large policy. Other files, such as those of Kubernetes, may have anchors. */
+function read(text: string): { readonly value: Values; readonly source?: YamlSource } {
+  const parsed = parseYamlSource(text, { maxBytes: text.length });
+  if (parsed.ok) return { value: parsed.source.value as Values, source: parsed.source };
+  return { value: plainCopy(parse(text)) as Values };
+}
+
+/**
+ * `edit` makes the same change to the text and to `expected`, the text's value. The two must agree. Its document has
+ * placeholders for the list items that `paths` do not enter.
+ */
 function verified(
   text: string,
-  path: YamlPath,
-  edit: (document: Document, expected: Document) => string,
+  paths: readonly YamlPath[],
+  edit: (document: Document, expected: Values) => string,
 ): string {
   let cause: unknown;
   try {
-    const document = parseDocument(text, { keepSourceTokens: true });
-    const expected = new Document(document.toJS(), { aliasDuplicateObjects: false });
-    const edited = edit(document, expected);
-    if (sorted(parse(edited)) === sorted(expected.toJS())) return edited;
+    const before = read(text);
+    const outline = before.source?.outline(text, paths) ?? text;
+    const edited = edit(parseDocument(outline, { keepSourceTokens: true }), before.value);
+    if (isDeepStrictEqual(read(edited).value, plainCopy(before.value))) return edited;
   } catch (error) {
     cause = error;
   }
   throw new YamlEditError(
-    `cannot edit ${path.join('.')} without changing other values: write it as plain YAML, without anchors`,
+    `cannot edit ${paths[0]?.join('.')} without changing other values: write it as plain YAML, without anchors`,
     { cause },
   );
 }

@@ -21,7 +21,9 @@ import {
 import { decodeText, InputFileError } from '../../broker/common/text/decode.ts';
 import { type Finding, valueFindingId } from './finding.ts';
 import { ItemCounter, type ItemLimits, type LexemeType } from './item-counter.ts';
+import { KnownItems } from './known-items.ts';
 import { mayHaveNearMiss, specialIndent, tabIndent, valueNearMiss, withCause } from './near-misses.ts';
+import { itemsIn, type Place, type Placed, withPlaceholders } from './place.ts';
 import { quoteSource, type SourceIssue } from './source-issue.ts';
 
 interface YamlSourceOptions {
@@ -32,23 +34,15 @@ interface YamlSourceOptions {
   readonly maxItems?: ItemLimits | undefined;
 }
 
-/** The position of a value and its children, as offsets in code units. */
-interface Place {
-  readonly at: number | undefined;
-  /** Set for the value of a mapping key. */
-  readonly name: string | undefined;
-  readonly nameAt: number | undefined;
-  /** In document order. */
-  readonly parts: readonly Place[] | undefined;
-}
-
 export type YamlPath = readonly (string | number)[];
 
-type ParsedYaml =
-  | { readonly ok: true; readonly source: YamlSource }
-  | { readonly ok: false; readonly issues: readonly SourceIssue[] };
+type Refusal = { readonly ok: false; readonly issues: readonly SourceIssue[] };
+type ParsedYaml = { readonly ok: true; readonly source: YamlSource } | Refusal;
+type ParsedDocument = (Placed & { readonly ok: true }) | Refusal;
 
 const DEFAULT_MAX_BYTES = 1024 * 1024;
+/** A shorter text takes a few milliseconds to parse. */
+const MIN_REUSED_LENGTH = 4096;
 const MAX_YAML_DEPTH = 32;
 const MAX_ISSUES = 20;
 const NOT_YAML = 'not YAML: ';
@@ -75,12 +69,12 @@ export class YamlSource {
   readonly #text: string;
   readonly #lines: LineCounter;
 
-  constructor(file: string | undefined, value: unknown, root: Place, text: string, lines: LineCounter) {
+  constructor(file: string | undefined, text: string, { value, place }: Placed) {
     this.file = file;
     this.value = value;
-    this.#root = root;
+    this.#root = place;
     this.#text = text;
-    this.#lines = lines;
+    this.#lines = linesOf(text);
   }
 
   /** Points at the value, or at its key with `at: 'key'`. A missing path falls back to its nearest ancestor. */
@@ -148,6 +142,20 @@ export class YamlSource {
     return value;
   }
 
+  /**
+   * Puts a placeholder for each top-level list item that no path enters. Offsets and indexes stay.
+   * @param written the parsed text with its own line endings and byte order mark
+   */
+  outline(written: string, paths: readonly YamlPath[]): string {
+    const { lineStarts } = linesOf(written);
+    if (lineStarts.length !== this.#lines.lineStarts.length) return written;
+    const inWritten = (offset: number): number => lineStarts[this.#lines.linePos(offset).line - 1] ?? 0;
+    const others = itemsIn(this.#text, this.#root)
+      .filter(({ list, index }) => !paths.some((path) => path[0] === list && path[1] === index))
+      .map(({ start, end }) => ({ start: inWritten(start), end: inWritten(end) }));
+    return withPlaceholders(written, others.toArray());
+  }
+
   #offset(path: YamlPath, at: 'key' | 'value'): number {
     let place = this.#root;
     let offset = place.at ?? 0;
@@ -203,8 +211,8 @@ export function parseYamlSource(input: Uint8Array | string, options: YamlSourceO
     );
   }
 
-  const parsed = parseDocument(text, options);
-  if (parsed.ok) return parsed;
+  const parsed = parseWithKnownItems(text, options);
+  if (parsed.ok) return { ok: true, source: new YamlSource(file, text, parsed) };
   const errorLines = parsed.issues
     .filter(({ message }) => message.startsWith(NOT_YAML))
     .map(({ line }) => line);
@@ -220,7 +228,7 @@ export function parseYamlSource(input: Uint8Array | string, options: YamlSourceO
   };
 }
 
-function refusing(file: string | undefined): (line: number, column: number, message: string) => ParsedYaml {
+function refusing(file: string | undefined): (line: number, column: number, message: string) => Refusal {
   return (line, column, message) => ({ ok: false, issues: [{ file, line, column, path: '', message }] });
 }
 
@@ -229,16 +237,32 @@ function notYaml(message: string): string {
   return `${NOT_YAML}${message.replace(/(?<=\w): .*|(?<=escape sequence) .*/s, '')}`;
 }
 
+/** Gives the same result as `parseDocument`. The limits on items need a count of them all. */
+function parseWithKnownItems(text: string, options: YamlSourceOptions): ParsedDocument {
+  if (text.length < MIN_REUSED_LENGTH || options.maxItems) return parseDocument(text, options);
+  const known = KnownItems.shared();
+  const parse = (written: string): ParsedDocument => {
+    const parsed = parseDocument(written, options);
+    if (parsed.ok) known.remember(written, parsed);
+    return parsed;
+  };
+  const reused = known.reuse(text, (rest) => {
+    const parsed = parse(rest);
+    return parsed.ok ? parsed : undefined;
+  });
+  return reused ? { ok: true, ...reused } : parse(text);
+}
+
 /** Parses text with the `yaml` package. The caller must have checked its size and rejected forbidden characters. */
-function parseDocument(text: string, { file, maxItems }: YamlSourceOptions): ParsedYaml {
+function parseDocument(text: string, { file, maxItems }: YamlSourceOptions): ParsedDocument {
   const refuse = refusing(file);
   const lines = new LineCounter();
-  const at = (offset: number, message: string): ParsedYaml => {
+  const at = (offset: number, message: string): Refusal => {
     const { line, col } = lines.linePos(offset);
     return refuse(Math.max(line, 1), Math.max(col, 1), withCause(message, text, offset));
   };
 
-  const tokens = tokenise(text, lines, maxItems);
+  const tokens = withoutEnvironment(() => tokenise(text, lines, maxItems));
   if (!Array.isArray(tokens)) return at(tokens.offset, tokens.problem);
   const documents = composeDocuments(tokens, text.length);
   const findings = documents.flatMap((document) => [...document.errors, ...document.warnings]);
@@ -274,9 +298,18 @@ function parseDocument(text: string, { file, maxItems }: YamlSourceOptions): Par
       message: withCause(message, text, offset),
     });
   });
-  return issues.length > 0
-    ? { ok: false, issues }
-    : { ok: true, source: new YamlSource(file, value, placeOf(root), text, lines) };
+  return issues.length > 0 ? { ok: false, issues } : { ok: true, value, place: placeOf(root) };
+}
+
+/** The parser reads the variable `LOG_TOKENS` for every token, which takes a sixth of its time. */
+function withoutEnvironment<T>(work: () => T): T {
+  const { env } = process;
+  process.env = {};
+  try {
+    return work();
+  } finally {
+    process.env = env;
+  }
 }
 
 /** Feeds the parser one lexeme at a time, to bound the depth before any recursion and to locate forbidden syntax. */

@@ -8,8 +8,6 @@ import type { PackedReadResult, PolicyReadResult, PolicyToRead } from './reader.
 const port = parentPort;
 if (port === null) throw new Error('reader-thread.ts must run as a worker thread');
 const RULES_IN_PIECE = 16;
-// The YAML parser reads an environment variable for every token, and a plain object is much faster to query.
-process.env = {};
 const { loaded, ...comparison } = await analysePolicy(workerData as PolicyToRead);
 const reading: PolicyReadResult = { loaded: { ...loaded, rules: [] }, ...comparison };
 const apart = Array.from({ length: Math.ceil(loaded.rules.length / RULES_IN_PIECE) }, (_, piece) =>
