@@ -2,7 +2,9 @@
 
 import { existsSync } from 'node:fs';
 import { join, resolve } from 'node:path';
-import { type PolicyDocument, readPolicyText } from '../../../policy/load/policy-text.ts';
+import { MAX_POLICY_BYTES } from '../../../policy/load/load.ts';
+import type { PolicyDocument } from '../../../policy/load/policy-text.ts';
+import { composePolicy } from '../../../policy/tenants/compose.ts';
 import { joinPolicy, splitPolicy } from '../../../policy/tenants/parts.ts';
 import type { ControlClient } from '../../client/control-client.ts';
 import { LastmileError } from '../../client/transport/errors.ts';
@@ -172,5 +174,6 @@ export function mustPropose({ isCluster }: Deployment, active: PolicyDocument): 
 export function platformDocument(policy: Buffer): PolicyDocument {
   const { platform, files } = splitPolicy(policy);
   const empty = files.map(({ tenant }) => ({ tenant, bytes: new Uint8Array() }));
-  return readPolicyText(joinPolicy({ platform, files: empty }), { isInForce: true }).document;
+  const composed = composePolicy(joinPolicy({ platform, files: empty }), {}, MAX_POLICY_BYTES);
+  return composed.ok ? composed.written : {};
 }

@@ -106,7 +106,8 @@ export async function openInstance(
 ): Promise<Instance> {
   const { content: activePolicy, files } = await client.admin('GetPolicy', {});
   const deployment = await deploymentFromReport(context, directory, files);
-  const isProposed = mustPropose(deployment, platformDocument(activePolicy));
+  const activePlatform = platformDocument(activePolicy);
+  const isProposed = mustPropose(deployment, activePlatform);
   const file = deployment.config.policy;
   // Several commands may edit an overlay before it is deployed, and each must keep the others' edits.
   const mayHaveDraft = deployment.overlay !== undefined && !isProposed;
@@ -115,7 +116,7 @@ export async function openInstance(
   if (draft) {
     context.warn?.(`${file} has changes that the broker has not loaded yet: they stay, and count as gains`);
   }
-  const platform = platformDocument(policy);
+  const platform = draft ? platformDocument(draft) : activePlatform;
   const rules = (platform.rules ?? []) as Rule[];
   return {
     ...deployment,
