@@ -237,3 +237,29 @@ it('ranks an override of the votes as lost control, whatever it changed', async 
   expect(change?.sentences[0]).toBe('an override skipped the votes for release');
   expect((await changeOf({}, role(['y']), weakening))?.danger).not.toBe('lost-control');
 });
+
+it('describes a change again without parsing, but only from texts that the caller may still read', async () => {
+  const site = new AccessLogs();
+  const a = await site.open('a');
+  await a.activate(site.store({ ...BASE, ...role(['again']) }));
+  const since = site.now();
+  await a.activate(site.store({ ...BASE, ...role(['again', 'later']) }));
+  const first = await site.changes([a], since);
+  expect(first[0]?.differences).toHaveLength(1);
+
+  vi.mocked(composePolicy).mockClear();
+  expect(await site.changes([a], since)).toEqual(first);
+  expect(composePolicy).not.toHaveBeenCalled();
+  const [denied] = await site.changes([a], since, async () => undefined);
+  expect(denied?.differences).toBeNull();
+  expect(await site.changes([a], since)).toEqual(first);
+});
+
+it('describes the same edit anew if its entry differs', async () => {
+  const marks = [];
+  for (const overridden of [true, false]) {
+    const change = await changeOf({}, role(['twice']), { weakened: ['release'], override: overridden });
+    marks.push(change?.danger === 'lost-control');
+  }
+  expect(marks).toEqual([true, false]);
+});

@@ -1,5 +1,8 @@
 /** Describes one change of access: its differences, their dangers, and the same in sentences. */
 
+import { hash } from 'node:crypto';
+import { deserialize, serialize } from 'node:v8';
+import { LRUCache } from 'lru-cache';
 import { byRank, markedGain } from '../../../../policy/diff/gain-ranks.ts';
 import { isCaveat, loggedGains } from '../../../../policy/diff/logged-lines.ts';
 import { type RankedDifference, rankChange } from '../../../../policy/diff/ranked-change.ts';
@@ -63,7 +66,50 @@ const FROM_LINES = "these are the logged lines: without the policies' texts, no 
 const WORKLOAD_LINE = /^spiffe:\S+ /;
 const KEEPS_LINE = /^spiffe:\S+ keeps /;
 
+const MAX_KEPT_BYTES = 32 * 1024 * 1024;
+
+/** The console describes the same changes for every page. Serialised, so that each caller gets its own copy. */
+const kept = new LRUCache<string, Buffer>({
+  maxSize: MAX_KEPT_BYTES,
+  sizeCalculation: ({ length }) => length,
+});
+
 export async function describeChangeOfAccess(
+  found: FoundChange,
+  approvedBy: readonly string[],
+  policies: PastPolicies,
+): Promise<Description> {
+  const key = await digestOfInputs(found, approvedBy, policies);
+  if (key === undefined) return await describe(found, approvedBy, policies);
+  const known = kept.get(key);
+  if (known !== undefined) return deserialize(known) as Description;
+  const description = await describe(found, approvedBy, policies);
+  kept.set(key, serialize(description));
+  return description;
+}
+
+/**
+ * Covers all that `describe` reads for a change of only the policy. It includes both texts, so the broker must have
+ * given them to this caller just now. Undefined for any other change, which is cheap to describe.
+ */
+async function digestOfInputs(
+  { change, step }: FoundChange,
+  approvedBy: readonly string[],
+  policies: PastPolicies,
+): Promise<string | undefined> {
+  if (step === undefined) return undefined;
+  const { before, after, ...entries } = step;
+  if (before.policy === undefined || after.policy === undefined || before.policy === after.policy)
+    return undefined;
+  if (before.administrators !== after.administrators || before.freezes !== after.freezes) return undefined;
+  const old = await policies.bytes(before.policy);
+  const next = old && (await policies.bytes(after.policy));
+  if (old === undefined || next === undefined) return undefined;
+  const texts = [before.policy, after.policy, hash('sha256', old), hash('sha256', next)];
+  return hash('sha256', JSON.stringify([change, entries, approvedBy, texts]));
+}
+
+async function describe(
   { change, step }: FoundChange,
   approvedBy: readonly string[],
   policies: PastPolicies,
@@ -166,11 +212,11 @@ function describePolicy(step: AccessStep, lines: readonly string[], ranked: Mark
   const { differences } = ranked;
   const risks = [...ranked.risks, ...caveatRisks(lines)];
   // A summary shows only the first sentence. That a workload keeps its access is a side effect of a difference.
-  const kept = lines.filter((line) => KEEPS_LINE.test(line));
+  const keeping = lines.filter((line) => KEEPS_LINE.test(line));
   const ofWorkloads = lines.filter((line) => WORKLOAD_LINE.test(line) && !KEEPS_LINE.test(line));
   return {
     risks,
-    sentences: [...caveats, ...textsOf(risks), ...ofWorkloads, ...textsOf(differences), ...kept, ...notes],
+    sentences: [...caveats, ...textsOf(risks), ...ofWorkloads, ...textsOf(differences), ...keeping, ...notes],
   };
 }
 
