@@ -72,6 +72,7 @@ async function readInPieces(client: ControlClient, path: string): Promise<Uint8A
   const pieces: Uint8Array[] = [];
   for (let offset = 0; offset < MAX_FILE_BYTES; offset += PIECE_BYTES) {
     const { content, remaining } = await client.audit('ReadTile', { path, offset, maxBytes: PIECE_BYTES });
+    if (offset === 0 && remaining === 0) return content;
     pieces.push(content);
     if (remaining === 0) return Buffer.concat(pieces);
   }
@@ -119,11 +120,16 @@ export function withReadProgress({ onProgress }: CliContext, log: ReadableEntrie
       const index = /^tile\/entries\/([x\d/]+)/.exec(path)?.[1]?.replace(/\D/g, '');
       if (index !== undefined) onProgress?.(positionText(Number(index) * TILE_WIDTH, size));
       const bytes = await log.read(path);
-      if (bytes !== undefined && (path === 'treehead' || path === 'checkpoint'))
-        size = Math.max(size, Number(Buffer.from(bytes).toString().split('\n', 2)[1]) || 0);
+      size = Math.max(size, claimedSize(path, bytes));
       return bytes;
     },
   };
+}
+
+/** Returns the size that a tree head or a checkpoint claims, unverified, and 0 for any other file. */
+export function claimedSize(path: string, bytes: Uint8Array | undefined): number {
+  if (bytes === undefined || (path !== 'treehead' && path !== 'checkpoint')) return 0;
+  return Number(Buffer.from(bytes).toString().split('\n', 2)[1]) || 0;
 }
 
 function sizeOf(checkpoint: string): number {

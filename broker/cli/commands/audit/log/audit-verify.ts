@@ -23,6 +23,7 @@ import {
   withReadProgress,
 } from '../../../input/log-entries.ts';
 import { ORIGINS_KEY } from '../../../input/origins.ts';
+import { withReadAhead } from '../../../input/read-ahead.ts';
 import {
   EARLIER_KEY,
   newestCheckpoint,
@@ -171,7 +172,7 @@ async function verifyOnline(
   const before = await readStoredCheckpoints(context, flags);
   return await connect(async (client) => {
     const named = reportedVerifierKeys(await newestCheckpoint(client));
-    const log = withReadProgress(context, logFromBroker(client));
+    const log = withReadProgress(context, withReadAhead(logFromBroker(client)));
     const report = await verifyLog({ ...log, verifierKeys: given ?? named, witnessPolicy, ...before });
     return { report, isKeyFromBroker: given === undefined, missingFileHint: log.missingFileHint };
   });
