@@ -4,9 +4,17 @@
 export const HIDDEN: RegExp =
   /(?! )[\p{C}\p{Default_Ignorable_Code_Point}\p{Z}\p{White_Space}\u{2800}\u{1d159}]/gu;
 
+const BEYOND_ASCII = /[^ -~]+/g;
+
+/** Like `text.replace(HIDDEN, replace)`, but skips printable ASCII, which that expression is slow to rule out. */
+export function replaceHidden(text: string, replace: (character: string) => string): string {
+  if (text.search(BEYOND_ASCII) < 0) return text;
+  return text.replace(BEYOND_ASCII, (run) => run.replace(HIDDEN, replace));
+}
+
 /** Replaces each `HIDDEN` character with `\u{…}`, unless it is in `except`. */
 export function escapeHidden(text: string, except = ''): string {
-  return text.replace(HIDDEN, (character) =>
+  return replaceHidden(text, (character) =>
     except.includes(character) ? character : `\\u{${character.codePointAt(0)!.toString(16)}}`,
   );
 }

@@ -136,8 +136,9 @@ function encryptionOf({ inputs }: EntryDraft): string | undefined {
 
 /** Returns distinct values. Only votes have `approver`, because a use's approvers are in other entries. */
 export function valuesOf(entry: EntryDraft, field: Field): string[] {
-  const values = [FIELDS[field].of(entry, evidenceOf(entry))].flat();
-  return [...new Set(values.filter(isValue).map(String))];
+  const found = FIELDS[field].of(entry, evidenceOf(entry));
+  if (Array.isArray(found)) return [...new Set(found.filter(isValue).map(String))];
+  return isValue(found) ? [String(found)] : [];
 }
 
 export function isValue(value: unknown): value is string | number {

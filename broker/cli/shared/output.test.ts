@@ -2,7 +2,7 @@ import { PassThrough } from 'node:stream';
 import { text } from 'node:stream/consumers';
 import { expect, it } from 'vitest';
 import { codec } from '../../proto/codec.ts';
-import { csvRecord, json, printable, write } from './output.ts';
+import { csvRecord, json, jsonLine, printable, write } from './output.ts';
 
 it('JSON output escapes control and invisible characters and round-trips', () => {
   const claims = { 'name\u{202e}': '\u{9b}2J \u{1b}[0m \\\u{7f} \u{e0041} \n é' };
@@ -33,4 +33,11 @@ it('JSON output keeps the empty lists of protobuf messages at every depth', () =
 
 it('JSON output takes a claim called $type as data', () => {
   expect(JSON.parse(json({ $type: 'a' }))).toEqual({ $type: 'a' });
+});
+
+it('writes a line of JSON with its hidden characters escaped, and every value as it is', () => {
+  const value = { text: 'ü\u202e\u{e0001}\x7f\n', claim: { type: 'Buffer', data: [1] } };
+  expect(jsonLine(value)).toBe(
+    '{"text":"ü\\u202e\\udb40\\udc01\\u007f\\n","claim":{"type":"Buffer","data":[1]}}\n',
+  );
 });

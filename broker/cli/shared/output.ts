@@ -1,7 +1,7 @@
 /** Formats tables, fields, CSV and JSON so that they are safe to show on a terminal. */
 
 import type { Writable } from 'node:stream';
-import { escapeHidden, HIDDEN } from '../../../policy/names/display-text.ts';
+import { escapeHidden, replaceHidden } from '../../../policy/names/display-text.ts';
 import { alignedLines, fittedLines } from './table-layout.ts';
 import { terminalSize } from './terminal-size.ts';
 
@@ -16,10 +16,13 @@ export function table(head: readonly string[], rows: readonly (readonly (string 
   return `${lines.join('\n')}\n`;
 }
 
+/** Most cells are empty, or a name that needs no escape, apostrophe or quotes. */
+const PLAIN_CELL = /^(?:\w[\w.:/-]*)?$/;
+
 /** Formats an RFC 4180 record. Prefixes an apostrophe to text that a spreadsheet would run as a formula. */
 export function csvRecord(cells: readonly (string | number)[]): string {
   const quoted = cells.map((cell) => {
-    if (typeof cell === 'number') return cell;
+    if (typeof cell === 'number' || PLAIN_CELL.test(cell)) return cell;
     // In locales that separate lists with semicolons, a cell also starts after each semicolon.
     const text = printable(cell).replace(/(^|;)(?=[ "]*[=+\-@＝＋－＠])/g, "$1'");
     return /[",;]/.test(text) ? `"${text.replaceAll('"', '""')}"` : text;
@@ -49,6 +52,11 @@ export function json(value: unknown, indent = 2): string {
   return printableJson(`${JSON.stringify(value, replacer, indent)}\n`);
 }
 
+/** Like `json(value, 0)` for a value from `JSON.parse`, which has no bytes to convert. */
+export function jsonLine(value: object): string {
+  return `${printableJson(JSON.stringify(value))}\n`;
+}
+
 /** `item` is the result of the value's `toJSON`, if it has one. */
 function replacer(this: Record<string, unknown>, key: string, item: unknown): unknown {
   if (isBytes(item)) return Buffer.from(item).toString('base64');
@@ -76,9 +84,7 @@ function isMessage(value: unknown): value is object {
 
 /** Uses JSON's own escapes, which YAML shares. Those of `printable` and `write` are valid in neither. */
 export function printableJson(text: string): string {
-  return text.replace(HIDDEN, (hidden) =>
-    hidden === '\n' ? hidden : hidden.split('').map(escaped).join(''),
-  );
+  return replaceHidden(text, (hidden) => (hidden === '\n' ? hidden : hidden.split('').map(escaped).join('')));
 }
 
 function escaped(codeUnit: string): string {

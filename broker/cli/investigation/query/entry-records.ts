@@ -3,7 +3,7 @@
 import { ocsfLine } from '../../../api/egress/ocsf/event.ts';
 import { FIELDS, type Field, isContextDimension, valuesOf } from '../../../audit/query/dimensions.ts';
 import type { LoggedEntry } from '../../../audit/query/queries.ts';
-import { csvRecord, json } from '../../shared/output.ts';
+import { csvRecord, jsonLine } from '../../shared/output.ts';
 import { type Approvers, type ApproversByEntry, NO_APPROVERS } from './approvers.ts';
 
 type Format = 'table' | 'jsonl' | 'csv';
@@ -50,13 +50,13 @@ export function entryRecord(
 ): string {
   if (format === 'ocsf') return `${ocsfLine(Buffer.from(logged.bytes).toString(), origin)}\n`;
   if (format === 'csv') return csvRow(logged, approvers?.get(logged.entry) ?? NO_APPROVERS);
-  return json(logged.entry, 0);
+  return jsonLine(logged.entry);
 }
 
 function csvRow({ leafIndex, entry }: LoggedEntry, { approvers, unreadVotes }: Approvers): string {
   const voters = [...approvers, ...unreadVotes.map((leaf) => `unknown(${leaf})`)];
   const cell = (field: Field): string =>
-    [...valuesOf(entry, field), ...(field === 'approver' ? voters : [])].join(' ');
+    (field === 'approver' ? [...valuesOf(entry, field), ...voters] : valuesOf(entry, field)).join(' ');
   // Use hex, like sha256sum. Base64url may start with a minus sign, which a spreadsheet treats as a formula.
   const digests = [entry.input, entry.output].map((content) =>
     Buffer.from(content?.sha256 ?? '', 'base64url').toString('hex'),

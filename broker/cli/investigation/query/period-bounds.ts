@@ -20,7 +20,7 @@ export class PeriodBounds {
   }
 
   isLate({ time }: Entry): boolean {
-    return Date.parse(time) >= this.#until;
+    return Number.isFinite(this.#until) && Date.parse(time) >= this.#until;
   }
 
   add(entry: Entry): void {

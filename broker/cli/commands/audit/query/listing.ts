@@ -31,7 +31,7 @@ import {
   unknownNamesText,
 } from '../../../investigation/query/unknown-names.ts';
 import type { Omission } from '../../../shared/omissions.ts';
-import { csvRecord, json } from '../../../shared/output.ts';
+import { csvRecord, jsonLine } from '../../../shared/output.ts';
 import {
   entriesText,
   type LinkOf,
@@ -176,7 +176,7 @@ export class Listing implements QueryAnswer {
     this.omissions.push(...unreadApprovers(approvers?.values() ?? []));
     const { isMerged } = this.#history;
     const records = rows.map(({ origin, ...logged }) => {
-      if (isMerged && format === 'jsonl') return json({ origin, ...logged.entry }, 0);
+      if (isMerged && format === 'jsonl') return jsonLine({ origin, ...logged.entry });
       const record = entryRecord(logged, format, { origin, approvers });
       return format === 'csv' ? this.#csvLine(record, origin, this.#linkOf?.(logged.entry)) : record;
     });
