@@ -1,6 +1,5 @@
 /** Edits YAML by splicing its text, so that comments and formatting elsewhere stay byte for byte. */
 
-import { isDeepStrictEqual } from 'node:util';
 import {
   Document,
   isCollection,
@@ -139,7 +138,7 @@ function keySpan(text: string, document: Document, [key]: YamlPath): Span {
 
 type Values = Record<string | number, unknown>;
 
-/** Marks a value that `plainCopy` leaves out, so that the indexes of other paths stay valid until then. */
+/** Marks a value that `jsonOf` leaves out, so that the indexes of other paths stay valid until then. */
 const REMOVED = Symbol('removed');
 
 /** Creates missing parents. @throws TypeError if a parent is a scalar */
@@ -152,22 +151,19 @@ function setIn(parent: Values, [key = '', ...rest]: YamlPath, value: unknown): v
   setIn(parent[key] as Values, rest, value);
 }
 
-/** Returns a copy without prototypes, in which no two places share an object, as aliases do. */
-function plainCopy(value: unknown): unknown {
-  if (typeof value !== 'object' || value === null) return value;
-  if (Array.isArray(value)) return value.filter((item) => item !== REMOVED).map(plainCopy);
-  const copy: Values = Object.create(null);
-  for (const [name, field] of Object.entries(value)) {
-    if (field !== REMOVED && field !== undefined) copy[name] = plainCopy(field);
-  }
-  return copy;
+/** A mapping drops `REMOVED` like any symbol. */
+function jsonOf(value: unknown): string {
+  return JSON.stringify(value, (_, part) =>
+    Array.isArray(part) ? part.filter((item) => item !== REMOVED) : part,
+  );
 }
 
 /** The strict parser is much faster for a large policy. Other files, such as those of Kubernetes, may have anchors. */
 function read(text: string): { readonly value: Values; readonly source?: YamlSource } {
   const parsed = parseYamlSource(text, { maxBytes: text.length });
   if (parsed.ok) return { value: parsed.source.value as Values, source: parsed.source };
-  return { value: plainCopy(parse(text)) as Values };
+  // An alias must not share an object with its anchor, or the expected value would change in both places.
+  return { value: JSON.parse(JSON.stringify(parse(text))) };
 }
 
 /**
@@ -184,7 +180,7 @@ function verified(
     const before = read(text);
     const outline = before.source?.outline(text, paths) ?? text;
     const edited = edit(parseDocument(outline, { keepSourceTokens: true }), before.value);
-    if (isDeepStrictEqual(read(edited).value, plainCopy(before.value))) return edited;
+    if (JSON.stringify(read(edited).value) === jsonOf(before.value)) return edited;
   } catch (error) {
     cause = error;
   }
