@@ -1,24 +1,15 @@
 /** Reads and writes the files that commands use, including standard input and output. */
 
-import {
-  type BigIntStats,
-  constants,
-  fstatSync,
-  rmSync,
-  type Stats,
-  statSync,
-  writeFileSync,
-  writeSync,
-} from 'node:fs';
+import { type BigIntStats, constants, fstatSync, rmSync, type Stats, statSync, writeFileSync } from 'node:fs';
 import { chmod, type FileHandle, open, realpath, rename, stat } from 'node:fs/promises';
 import { dirname, resolve } from 'node:path';
 import { ByteSource } from '../../client/envelope/byte-source.ts';
 import { freeFrame } from '../../client/envelope/frames.ts';
+import { descriptorChunks, fileChunks, inputChunks } from '../../client/envelope/reused-chunks.ts';
 import { CliError, EXIT } from '../../common/errors/cli-error.ts';
 import { shareIfNeeded } from '../../common/fs/broker-files.ts';
 import { groupCommit } from '../../common/fs/group-commit.ts';
 import { syncDirectory } from '../../common/fs/replace-file.ts';
-import { descriptorChunks, fileChunks, inputChunks } from '../../common/fs/reused-chunks.ts';
 import { UnfinishedFiles, uninterrupted } from '../../common/fs/unfinished-files.ts';
 import { decodePem, decodeText, InputFileError } from '../../common/text/decode.ts';
 import { readBytes, readBytesSync } from '../../common/text/read-file.ts';
@@ -260,7 +251,7 @@ export async function replaceFileHeader(
       (written) => copyAt(file, 0, written, 0),
       async (written) => {
         const replacement = await beginning.make();
-        writeAt(written, replacement, 0);
+        await writeAt(written, replacement, 0);
         if (replacement.length !== beginning.length) {
           // The length differs if the new wrapping key is an RSA key of another size.
           await written.truncate(replacement.length);
@@ -362,14 +353,15 @@ async function withTemporary<T>(
 async function copyAt(from: FileHandle, start: number, to: FileHandle, at: number): Promise<void> {
   let offset = at;
   for await (const piece of descriptorChunks(from.fd, start)) {
-    writeAt(to, piece, offset);
+    await writeAt(to, piece, offset);
     offset += piece.length;
   }
 }
 
-function writeAt(file: FileHandle, bytes: Uint8Array, at: number): void {
+async function writeAt(file: FileHandle, bytes: Uint8Array, at: number): Promise<void> {
   let done = 0;
-  while (done < bytes.length) done += writeSync(file.fd, bytes, done, bytes.length - done, at + done);
+  while (done < bytes.length)
+    done += (await file.write(bytes, done, bytes.length - done, at + done)).bytesWritten;
 }
 
 async function writeAll(handle: FileHandle, content: Content): Promise<number> {

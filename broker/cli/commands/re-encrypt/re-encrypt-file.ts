@@ -9,8 +9,8 @@ import {
   readHeader,
   rewrappedHeader,
 } from '../../../client/envelope/envelope.ts';
+import { descriptorChunks } from '../../../client/envelope/reused-chunks.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
-import { descriptorChunks } from '../../../common/fs/reused-chunks.ts';
 import { parseCiphertext } from '../../../keys/ciphertext.ts';
 import { isCiphertextAsText } from '../../input/binary-input.ts';
 import { ignoreTooLong } from '../../input/data-key.ts';

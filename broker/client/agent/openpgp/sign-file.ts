@@ -1,8 +1,8 @@
 /** Creates the detached or clear signatures of a file. */
 
 import { createHash } from 'node:crypto';
-import { fileChunks, inputChunks } from '../../../common/fs/reused-chunks.ts';
 import { fingerprint, HASH_IDS } from '../../../proto/openpgp-format.ts';
+import { fileChunks, inputChunks } from '../../envelope/reused-chunks.ts';
 import { type Agent, describeError } from '../core/agent.ts';
 import { type Settings, UsageError } from '../core/settings.ts';
 import { armor } from './armor.ts';
