@@ -69,8 +69,9 @@ export function requestedExtensions(attributes: readonly DerValue[]): RequestedE
   }
   const [values, ...more] = requests;
   if (values === undefined) return read([]);
-  if (more.length > 0 || values.length !== 1)
+  if (more.length > 0 || values.length !== 1) {
     throw invalid('CSR requests extensions more than once, or has an empty extension request');
+  }
   return read(fieldsOf(values[0], SEQUENCE).map(extensionOf));
 }
 
