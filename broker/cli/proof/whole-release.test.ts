@@ -5,6 +5,7 @@ import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterAll, describe, expect, it, vi } from 'vitest';
+import { MAX_APPROVERS } from '../../../policy/schema/quorum-schema.ts';
 import { jwsVoter, sshVoter } from '../../../test/fakes/bundle-voters.ts';
 import { typeIn } from '../../../test/fakes/commands/terminal.ts';
 import { citeVotes, describeUse, forgeProof, openProof } from '../../../test/fakes/forged-proof.ts';
@@ -238,8 +239,8 @@ describe.each(NAMES.map((name, at) => [name, at]))('with a flaw in the file %s',
     expect(err.match(/dist\/\w: .*/g)).toEqual([expect.stringMatching(`^dist/${name}: .*${problem}`)]);
   });
 
-  it('refuses a proof with too many items before its approval', async () => {
-    const proof = GENUINE[at].proof.replace('{', `{${'"use": 0,'.repeat(10_000)}`);
+  it('refuses a proof that has too many items only with its approval', async () => {
+    const proof = GENUINE[at].proof.replace('{', `{${'"use": 0,'.repeat(4 * MAX_APPROVERS - 10)}`);
     expect(await verifyRelease(GENUINE.with(at, { ...GENUINE[at], proof }))).toMatchObject({ code: 2 });
   });
 
