@@ -46,11 +46,16 @@ export function setYamlValue(text: string, path: YamlPath, value: unknown): stri
       return splice(text, at, at, `${last ? ', ' : ''}${JSON.stringify(added).slice(1, -1)}`);
     }
     const at = depth === 0 ? text.length : lineEnd(text, endOf(node));
-    const block = formatYaml(added).replace(/^\[(.*)\]/, '- $1');
-    const lines = block.replace(/^(?=.)/gm, ' '.repeat((node.srcToken as { indent: number }).indent));
-    const newline = text.includes('\r\n') ? '\r\n' : '\n';
-    return splice(text, at, at, `${text[at - 1] === '\n' ? '' : '\n'}${lines}`.replaceAll('\n', newline));
+    return withBlock(text, at, added, (node.srcToken as { indent: number }).indent);
   });
+}
+
+/** Inserts a value in block style, with the text's own line endings. */
+function withBlock(text: string, at: number, value: unknown, indent: number): string {
+  const block = formatYaml(value).replace(/^\[(.*)\]/, '- $1');
+  const lines = block.replace(/^(?=.)/gm, ' '.repeat(indent));
+  const newline = text.includes('\r\n') ? '\r\n' : '\n';
+  return splice(text, at, at, `${text[at - 1] === '\n' ? '' : '\n'}${lines}`.replaceAll('\n', newline));
 }
 
 /**

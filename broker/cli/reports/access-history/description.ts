@@ -99,8 +99,8 @@ async function digestOfInputs(
 ): Promise<string | undefined> {
   if (step === undefined) return undefined;
   const { before, after, ...entries } = step;
-  if (before.policy === undefined || after.policy === undefined || before.policy === after.policy)
-    return undefined;
+  if (before.policy === undefined || after.policy === undefined) return undefined;
+  if (before.policy === after.policy) return undefined;
   if (before.administrators !== after.administrators || before.freezes !== after.freezes) return undefined;
   const old = await policies.bytes(before.policy);
   const next = old && (await policies.bytes(after.policy));
