@@ -16,6 +16,9 @@ from lastmile._formats import ENVELOPE_PREFIX, is_guess_limited, is_rsa
 
 DATA_KEY_BYTES = 32
 _MAGICS = {version: ENVELOPE_PREFIX + b"%d\n" % version for version in (1, 2, 3, 4)}
+_VERSIONS = {magic: version for version, magic in _MAGICS.items()}
+_MAGIC_BYTES = len(_MAGICS[1])
+_MAGIC_DIGESTS = {version: hashlib.sha256(magic).digest() for version, magic in _MAGICS.items()}
 _LABELS = {version: ENVELOPE_PREFIX + b"%d\0" % version for version in (1, 2, 4)}
 _SALTED_VERSIONS = (3, 4)
 _SALT_BYTES = 32
@@ -29,7 +32,7 @@ class EnvelopeError(Exception):
     """The envelope is damaged, truncated or unsupported. Callers never see this type."""
 
 
-@dataclass(frozen=True)
+@dataclass(slots=True)
 class Header:
     """Everything before the frames. `salt` and `commitment` are empty before version 3."""
 
@@ -75,22 +78,17 @@ def read_header(value: bytes) -> Header | None:
     """Returns None if the value is not an envelope."""
     if not value.startswith(ENVELOPE_PREFIX):
         return None
-    version = next((version for version, magic in _MAGICS.items() if value.startswith(magic)), None)
+    version = _VERSIONS.get(value[:_MAGIC_BYTES])
     if version is None:
         raise EnvelopeError("its envelope version is unknown: it is damaged, or needs a newer library")
-    offset = len(_MAGICS[version])
-
-    def read(size: int) -> bytes:
-        nonlocal offset
-        offset += size
-        if offset > len(value):
-            raise EnvelopeError("the value ends within its header")
-        return value[offset - size : offset]
-
-    wrapped = read(int.from_bytes(read(4), "big"))
-    if version not in _SALTED_VERSIONS:
-        return Header(version, wrapped)
-    return Header(version, wrapped, read(_SALT_BYTES), read(_COMMITMENT_BYTES))
+    wrapped_at = _MAGIC_BYTES + 4
+    salt_at = wrapped_at + int.from_bytes(value[_MAGIC_BYTES:wrapped_at], "big")
+    is_salted = version in _SALTED_VERSIONS
+    commitment_at = salt_at + (_SALT_BYTES if is_salted else 0)
+    end = commitment_at + (_COMMITMENT_BYTES if is_salted else 0)
+    if end > len(value):
+        raise EnvelopeError("the value ends within its header")
+    return Header(version, value[wrapped_at:salt_at], value[salt_at:commitment_at], value[commitment_at:end])
 
 
 def frames_of(envelope: bytes, header: Header) -> memoryview:
@@ -132,8 +130,10 @@ def _derive(version: int, data_key: bytes, salt: bytes, associated_data: bytes) 
 def _map_frames(
     transform: Callable[[bytes, memoryview, bytes], bytes], header: Header, data: memoryview, size: int
 ) -> list[bytes]:
-    with CRYPTO_LOCK:
-        bound = hashlib.sha256(bytes(header) if header.version == 1 else _MAGICS[header.version]).digest()
+    bound = _MAGIC_DIGESTS[header.version]
+    if header.version == 1:
+        with CRYPTO_LOCK:
+            bound = hashlib.sha256(bytes(header)).digest()
     results = []
     # Empty data is one frame too, so an envelope that has lost all its frames fails authentication.
     for index, start in enumerate(range(0, max(len(data), 1), size)):

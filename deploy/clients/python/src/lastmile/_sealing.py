@@ -1,9 +1,8 @@
 """Implements `seal`, `open` and `rewrap`: the broker handles the data key, and the data stays in this process."""
 
-import contextlib
 import dataclasses
 import time
-from collections.abc import Hashable, Iterator, Mapping
+from collections.abc import Hashable, Mapping
 from typing import Any
 
 from lastmile import _envelope as envelope
@@ -58,17 +57,19 @@ class EnvelopeCall:
 
     def open(self, value: bytes) -> Plaintext:
         """Also reads a direct ciphertext."""
-        with self._rejecting("open"):
+        try:
             header = _accepted_header(value, allows_aes_v3=self.allows_aes_v3)
             if header is None:
                 return self._open_direct(value)
             key = self._unwrap(header)
             plaintext = envelope.open_envelope(value, header, key.plaintext, self.associated_data)
+        except EnvelopeError as error:
+            raise self._rejection("open", error) from None
         return Plaintext(plaintext, key.version, key.log)
 
     def rewrap(self, value: bytes) -> Ciphertext:
         """Keeps the frames and the envelope version. Also re-encrypts a direct ciphertext."""
-        with self._rejecting("rewrap"):
+        try:
             header = _accepted_header(value, allows_aes_v3=False)
             if header is not None and header.version == 1:
                 raise EnvelopeError("an envelope of version 1 needs a new data key: call `open` and then `seal`")
@@ -76,6 +77,8 @@ class EnvelopeCall:
             rewrapped = response.ciphertext
             if header is not None:
                 rewrapped = _rewrapped_header(header, rewrapped) + envelope.frames_of(value, header)
+        except EnvelopeError as error:
+            raise self._rejection("rewrap", error) from None
         return Ciphertext(rewrapped, response.version, log_position(response))
 
     def _open_direct(self, value: bytes) -> Plaintext:
@@ -168,13 +171,8 @@ class EnvelopeCall:
     def _call(self, method: str, **fields: Any) -> Any:
         return self.caller.call(method, {**self.options, "timeout": self._deadline - time.monotonic()}, **fields)
 
-    @contextlib.contextmanager
-    def _rejecting(self, verb: str) -> Iterator[None]:
-        try:
-            yield
-        except EnvelopeError as error:
-            message = f"cannot {verb} the ciphertext: {error}"
-            raise LastmileError("CIPHERTEXT_REJECTED", message, self._performed) from None
+    def _rejection(self, verb: str, error: EnvelopeError) -> LastmileError:
+        return LastmileError("CIPHERTEXT_REJECTED", f"cannot {verb} the ciphertext: {error}", self._performed)
 
 
 def _accepted_header(value: bytes, *, allows_aes_v3: bool) -> Header | None:
