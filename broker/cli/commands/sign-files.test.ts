@@ -30,9 +30,9 @@ function signList(names: string[], flags = '', algorithm = 'sha256') {
 }
 const CHANGED = { code: 4, err: expect.stringContaining('`b` has changed') };
 
-it('signs no file if one differs from the list', async () => {
+it.each([[['a', 'b']], [['b']]])('signs none of %j if one differs from the list', async (names) => {
   writeFileSync(cli.path('b'), 'other');
-  expect(await signList(['a', 'b'])).toMatchObject(CHANGED);
+  expect(await signList(names)).toMatchObject(CHANGED);
   expect(sign).not.toHaveBeenCalled();
 });
 

@@ -44,6 +44,8 @@ interface Release {
   readonly client: LastmileClient;
   readonly key: string;
   readonly algorithm: string;
+  /** Holds a release's only file until its first request: it has just been checked, and nothing has waited since. */
+  readonly justChecked: Set<ReleaseFile>;
 }
 
 /** One file's result, as `--json` prints it. */
@@ -99,7 +101,16 @@ export function addSignFiles(program: Command, context: CliContext): void {
       const listed = given ?? (await hashFiles(context, inputs, signedHashOf(algorithm) ?? 'sha256'));
       const files = given && inputs.length > 0 ? selectFiles(context, given, inputs) : listed;
       const requestId = flags.requestId ?? randomUUID();
-      const release = { context, say, flags: { ...flags, requestId, keyVersion }, client, key, algorithm };
+      const justChecked = new Set(files.length === 1 ? files : []);
+      const release = {
+        context,
+        say,
+        flags: { ...flags, requestId, keyVersion },
+        client,
+        key,
+        algorithm,
+        justChecked,
+      };
       const list = new ListSigner(client, manifestOf(listed));
       await checkFiles(release, files);
       if (flags.proof === true) await warnOfGateRefusals(context, files, listed);
@@ -228,11 +239,11 @@ async function withRemainingFiles(
 }
 
 async function signOne(
-  { context, say, flags, key, algorithm }: Release,
+  { context, say, flags, key, algorithm, justChecked }: Release,
   file: ReleaseFile,
   list: ListSigner,
 ): Promise<FileResult> {
-  await requireUnchanged(context, file);
+  if (!justChecked.delete(file)) await requireUnchanged(context, file);
   const input = {
     key,
     ...optionalVersion(flags.keyVersion),

@@ -20,7 +20,7 @@ export const MAX_LIST_FILE_BYTES = 4 << 20;
 
 /**
  * A file is read again before it is signed, because its size and times can hide a change. It is then compared by its
- * GMAC, which costs a tenth of a hash. The key and the tags stay in this process, so nobody can aim for a collision.
+ * GMAC, which costs much less than a hash. The key and the tags stay in this process, so nobody can aim for a collision.
  */
 const TAG_KEY = randomBytes(16);
 const TAG_NONCE = Buffer.alloc(12);
