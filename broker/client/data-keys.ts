@@ -186,8 +186,9 @@ export class DataKeys {
     if (this.#isClosed) throw clientClosed();
     if (options.signal?.aborted) throw cancelled(options.signal, 'no');
     const cache = this.#cache;
-    if (cache === undefined || options.waitForApproval || options.emergency)
+    if (cache === undefined || options.waitForApproval || options.emergency) {
       return await fetch(false, options);
+    }
     const pairs = Object.entries(scope.encryptionContext).sort(([a], [b]) => (a < b ? -1 : 1));
     // Rules can require a request context, so a call with another one must not inherit the decision.
     const id = this.#prefix + JSON.stringify([use, scope.key, pairs, this.#transport.contextField(options)]);
