@@ -6,4 +6,4 @@
 # the state volume.
 ulimit -c 0
 export MALLOC_ARENA_MAX=1 MALLOC_MMAP_THRESHOLD_=2097152 MALLOC_TRIM_THRESHOLD_=2097152
-exec /usr/local/bin/node --disable-sigusr1 --max-semi-space-size=16 --no-parallel-scavenge --no-allocation-site-pretenuring --heap-growing-percent=50 --expose-gc --no-memory-reducer -- /opt/lastmile/broker/main.js "$@"
+exec /usr/local/bin/node --disable-sigusr1 --max-semi-space-size=16 --no-parallel-scavenge --no-allocation-site-pretenuring --heap-growing-percent=50 --no-memory-reducer -- /opt/lastmile/broker/main.js "$@"

@@ -1,3 +1,4 @@
+import { execFileSync } from 'node:child_process';
 import { expect, onTestFinished, test, vi } from 'vitest';
 import { countLargeBuffer, discard } from './memory-tuning.ts';
 
@@ -26,4 +27,18 @@ test('countLargeBuffer collects the young generation once per 8 MiB, and never f
   expect(gc).not.toHaveBeenCalled();
   for (let count = 0; count < 24; count++) countLargeBuffer(1 << 20);
   expect(gc.mock.calls.map(([{ type }]) => type)).toEqual(['minor', 'minor', 'minor']);
+});
+
+test('countLargeBuffer collects without --expose-gc, and leaves cached code valid', () => {
+  const script = `
+    import { cachedDataVersionTag } from 'node:v8';
+    import { countLargeBuffer } from ${JSON.stringify(new URL('memory-tuning.ts', import.meta.url))};
+    const tag = cachedDataVersionTag();
+    countLargeBuffer(8 << 20);
+    console.log('same flags:', cachedDataVersionTag() === tag);`;
+  const flags = ['--trace-gc', '--input-type=module'];
+  const output = execFileSync(process.execPath, [...flags, '--eval', script], { encoding: 'utf8' });
+  // V8 gives this reason for a collection that the program asked for.
+  expect(output).toMatch(/Scavenge.* testing/);
+  expect(output).toContain('same flags: true');
 });

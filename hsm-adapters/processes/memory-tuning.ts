@@ -39,15 +39,32 @@ export function discard(bytes: Uint8Array, headerBytes = 0): void {
 
 const SCAVENGE_BYTES = 8 << 20;
 let unscavengedBytes = 0;
+let collect: NodeJS.GCFunction | undefined;
 
 /**
  * Counts a new buffer that cannot be discarded, because its last holder is unknown. Collecting the young generation
- * frees such buffers long before they cause a full collection. Does nothing without `--expose-gc`.
+ * frees such buffers long before they cause a full collection.
  */
 export function countLargeBuffer(bytes: number): void {
   if (bytes < MIN_DISCARDED_BYTES) return;
   unscavengedBytes += bytes;
   if (unscavengedBytes < SCAVENGE_BYTES) return;
   unscavengedBytes = 0;
-  globalThis.gc?.({ type: 'minor', execution: 'sync' });
+  collect ??= globalThis.gc ?? exposeCollector();
+  collect({ type: 'minor', execution: 'sync' });
+}
+
+/**
+ * Gets `gc` in the broker, whose flags an operator's unit or the previous release's supervisor chooses. The flag is
+ * cleared again, because V8 rejects cached code, including that of Node's own modules, while its flags differ.
+ */
+function exposeCollector(): NodeJS.GCFunction {
+  const { setFlagsFromString } = process.getBuiltinModule('node:v8');
+  const { runInNewContext } = process.getBuiltinModule('node:vm');
+  setFlagsFromString('--expose-gc');
+  try {
+    return runInNewContext('gc');
+  } finally {
+    setFlagsFromString('--no-expose-gc');
+  }
 }

@@ -3,7 +3,7 @@ import { fileURLToPath } from 'node:url';
 import { describe, expect, it } from 'vitest';
 import { HEAP_ENVIRONMENT, HEAP_FLAGS, reexecWithHeapFlags } from './heap-flags.ts';
 
-const FOR_SOURCES = ['--liftoff-only'];
+const FOR_SOURCES = ['--liftoff-only', '--expose-gc'];
 
 type Replacement = { file: string; args: readonly string[]; env: NodeJS.ProcessEnv };
 
@@ -69,7 +69,6 @@ describe('reexecWithHeapFlags', () => {
       '--max_semi_space_size=64',
       '--no-parallel-scavenge',
       '--no-allocation-site-pretenuring',
-      '--expose-gc',
       '--no-memory-reducer',
       ...FOR_SOURCES,
       'main.js',

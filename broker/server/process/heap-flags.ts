@@ -8,7 +8,6 @@
  *   literals in the old generation permanently. Each such object retains its request, which makes full collections up
  *   to four times as frequent.
  * - The old generation is collected when it has grown by 50%.
- * - `--expose-gc` lets `countLargeBuffer` collect the young generation under large messages.
  *
  * A completed request should leave only its cached response, about 600 bytes, in the old generation; the benchmark's
  * `--profile broker` prints this. These add to it unseen by a CPU profile: a function expression assigned to a property,
@@ -26,12 +25,11 @@ export const HEAP_FLAGS: readonly string[] = [
   '--no-parallel-scavenge',
   '--no-allocation-site-pretenuring',
   '--heap-growing-percent=50',
-  '--expose-gc',
   KEEP_HEAP_WHEN_IDLE,
 ];
 
-/** From source, every thread loads Node's type stripper. This flag skips optimising it. */
-const SOURCE_FLAGS = import.meta.url.endsWith('.ts') ? ['--liftoff-only'] : [];
+/** From source, every thread loads Node's type stripper. These flags skip optimising it and let it be collected. */
+const SOURCE_FLAGS = import.meta.url.endsWith('.ts') ? ['--liftoff-only', '--expose-gc'] : [];
 
 /** Uses a single malloc arena, because per-thread arenas would each retain their peak usage. */
 export const HEAP_ENVIRONMENT: Readonly<Record<string, string>> = {
