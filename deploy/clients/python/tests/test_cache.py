@@ -25,10 +25,10 @@ class CasesTest(InstanceTest):
         self.fake = self.broker()
         self.write_profile(target=self.fake.target)
 
-    def start(self):
+    def start(self, limits=LIMITS):
         self.sealed = []
         serve_data_keys(self.fake)
-        options = {"data_key_cache": LIMITS, "allow_aes_envelope_v3": True}
+        options = {"data_key_cache": limits, "allow_aes_envelope_v3": True}
         self.client = lastmile.connect("app", instance=self.instance, timeout=TIMEOUT, **options)
         return self.client
 
@@ -74,6 +74,17 @@ class CasesTest(InstanceTest):
                     clocks.return_value = (state["monotonicMs"] / 1000, state["wallMs"] / 1000)
                     self.run_step(step)
 
+    def test_coroutines_take_no_expired_key(self):
+        async def check():
+            async with lastmile.aio.Client(self.start()) as client:
+                await client.seal("k", b"x")
+                clocks.return_value = (0, LIMITS.max_age)
+                await client.seal("k", b"x")
+
+        with mock.patch("lastmile._cache._read_clocks", return_value=(0, 0)) as clocks:
+            asyncio.run(check())
+        self.assertEqual(len(self.fake.requests("GenerateDataKey")), 2)
+
     def test_coroutines_share_keys(self):
         async def seal_all():
             async with lastmile.aio.Client(self.start()) as client:
@@ -81,6 +92,39 @@ class CasesTest(InstanceTest):
 
         asyncio.run(seal_all())
         self.assertEqual(len(self.fake.requests("GenerateDataKey")), 3)
+
+    def test_coroutines_need_a_thread_only_for_a_miss_or_a_large_value(self):
+        async def check():
+            async with lastmile.aio.Client(self.start()) as client:
+                with mock.patch.object(client, "_run", wraps=client._run) as in_thread:
+                    sealed = [await client.seal("k", b"x") for _ in range(5)]
+                    self.assertEqual(in_thread.call_count, 2)
+                    for value in sealed[:4]:
+                        self.assertEqual((await client.open("k", value.ciphertext)).plaintext, b"x")
+                    self.assertEqual(in_thread.call_count, 3)
+                    await client.seal("k", plaintext=bytes(1 << 20))
+                    self.assertEqual(in_thread.call_count, 4)
+                    await client.seal("k", b"x", wait_for_approval=True)
+                    self.assertEqual(in_thread.call_count, 5)
+            with self.assertRaisesRegex(lastmile.LastmileError, "CLIENT_CLOSED"):
+                await client.seal("k", b"x")
+
+        asyncio.run(check())
+        self.assertEqual(len(self.fake.requests("GenerateDataKey")), 3)
+        self.assertEqual(len(self.fake.requests("Decrypt")), 1)
+
+    def test_a_run_of_hits_lets_other_tasks_run(self):
+        limits = lastmile.DataKeyCacheLimits(max_age=3600, max_uses=100)
+
+        async def check():
+            async with lastmile.aio.Client(self.start(limits)) as client:
+                await client.seal("k", b"x")
+                other = asyncio.create_task(asyncio.sleep(0))
+                for _ in range(50):
+                    await client.seal("k", b"x")
+                self.assertTrue(other.done())
+
+        asyncio.run(check())
 
     def test_refuses_bad_arguments_although_a_key_is_cached(self):
         with self.start() as client:

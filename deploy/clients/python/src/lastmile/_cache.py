@@ -3,6 +3,7 @@
 All clients behave alike. deploy/clients/data-key-cache.json has the cases.
 """
 
+import contextvars
 import math
 import threading
 import time
@@ -15,6 +16,13 @@ from lastmile._green import start_thread
 from lastmile._results import LogPosition
 
 _MAX_CACHED_KEYS = 1000
+
+ONLY_HITS = contextvars.ContextVar("only_hits", default=False)
+"""While this is set, `seal` and `open` raise `CacheMissError` instead of waiting for the broker."""
+
+
+class CacheMissError(Exception):
+    """The call has had no effect, and must be repeated without `ONLY_HITS`."""
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -90,6 +98,8 @@ class DataKeyCache:
 
     def get(self, scope: Hashable, deadline: float, fetch: Fetch) -> FetchedKey:
         """`scope` has everything that the broker decides on. `deadline` is a value of `time.monotonic`."""
+        if ONLY_HITS.get():
+            return self._take_hit(scope)
         while not self._is_closed:
             entry, is_first = self._take_use(scope)
             if is_first:
@@ -114,15 +124,28 @@ class DataKeyCache:
         if expiry is not None:
             expiry.set()
 
+    def _take_hit(self, scope: Hashable) -> FetchedKey:
+        with self._lock:
+            entry = self._entries.get(scope)
+            if entry is None or entry.key is None:
+                raise CacheMissError
+            if not entry.key.is_shared or self._seconds_left(entry) <= 0:
+                raise CacheMissError
+            self._charge(entry)
+            return entry.key
+
     def _take_use(self, scope: Hashable) -> tuple[_Entry, bool]:
         """Also returns True if the entry is new, so that the caller must fetch its key."""
         with self._lock:
             found = self._entries.get(scope)
             entry = found if found is not None and self._seconds_left(found) > 0 else self._add(scope)
-            entry.uses_left -= 1
-            if entry.uses_left == 0 or self._is_closed:
-                self._remove(entry)
+            self._charge(entry)
             return entry, entry is not found
+
+    def _charge(self, entry: _Entry) -> None:
+        entry.uses_left -= 1
+        if entry.uses_left == 0 or self._is_closed:
+            self._remove(entry)
 
     def _add(self, scope: Hashable) -> _Entry:
         self._entries.pop(scope, None)

@@ -6,7 +6,7 @@ from collections.abc import Hashable, Mapping
 from typing import Any
 
 from lastmile import _envelope as envelope
-from lastmile._cache import DataKeyCache, Fetch, FetchedKey
+from lastmile._cache import ONLY_HITS, CacheMissError, DataKeyCache, Fetch, FetchedKey
 from lastmile._caller import Caller
 from lastmile._envelope import DATA_KEY_BYTES, EnvelopeError, Header
 from lastmile._errors import LastmileError, Performed
@@ -169,6 +169,8 @@ class EnvelopeCall:
         return response
 
     def _call(self, method: str, **fields: Any) -> Any:
+        if ONLY_HITS.get():
+            raise CacheMissError
         return self.caller.call(method, {**self.options, "timeout": self._deadline - time.monotonic()}, **fields)
 
     def _rejection(self, verb: str, error: EnvelopeError) -> LastmileError:

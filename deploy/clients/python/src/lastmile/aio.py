@@ -10,18 +10,25 @@ from __future__ import annotations
 import asyncio
 import contextvars
 import functools
+import itertools
 import threading
 import time
-from collections.abc import Callable, Coroutine
+from collections.abc import Buffer, Callable, Coroutine, Iterable
 from concurrent.futures import ThreadPoolExecutor
 from typing import Any, Concatenate, Self
 
+from lastmile._cache import ONLY_HITS, CacheMissError
 from lastmile._caller import CANCELLED
 from lastmile._client import Client as Blocking
 from lastmile._errors import LastmileError, invalid_request
 from lastmile._fork import RESET_IN_CHILD
 
 __all__ = ["Client"]
+
+# The cipher takes less time for this much than the loop needs to hand a call to a thread.
+_MAX_BYTES_ON_LOOP = 64 * 1024
+# A run of cache hits must let other tasks run, but a turn of the loop costs about as much as a hit.
+_CALLS_PER_TURN = 16
 
 
 def _awaitable[**P, T](
@@ -33,6 +40,39 @@ def _awaitable[**P, T](
         return await self._run(call, keywords.get("timeout"))
 
     return operation
+
+
+def _awaitable_with_cache[**P, T](
+    method: Callable[Concatenate[Blocking, P], T],
+) -> Callable[Concatenate[Client, P], Coroutine[Any, Any, T]]:
+    """Serves a small value on the loop if its data key is cached, because a thread would cost more than the work."""
+    in_thread = _awaitable(method)
+
+    @functools.wraps(method)
+    async def operation(self: Client, /, *arguments: P.args, **keywords: P.kwargs) -> T:
+        if self._client._cache is None or self._is_closed or not _are_small((*arguments, *keywords.values())):
+            return await in_thread(self, *arguments, **keywords)
+        if next(self._calls_on_loop) % _CALLS_PER_TURN == 0:
+            await asyncio.sleep(0)
+        token = ONLY_HITS.set(True)
+        try:
+            return method(self._client, *arguments, **keywords)
+        except CacheMissError:
+            pass
+        finally:
+            ONLY_HITS.reset(token)
+        return await in_thread(self, *arguments, **keywords)
+
+    return operation
+
+
+def _are_small(arguments: Iterable[object]) -> bool:
+    try:
+        size = sum(memoryview(value).nbytes for value in arguments if isinstance(value, Buffer))
+    except TypeError, ValueError:
+        # The call reports which argument is unusable.
+        return False
+    return size <= _MAX_BYTES_ON_LOOP
 
 
 class Client:
@@ -50,6 +90,7 @@ class Client:
         self._client = client
         self._max_calls = max_calls
         self._is_closed = False
+        self._calls_on_loop = itertools.count()
         self.after_fork()
         RESET_IN_CHILD.add(self)
 
@@ -75,8 +116,8 @@ class Client:
     encrypt = _awaitable(Blocking.encrypt)
     decrypt = _awaitable(Blocking.decrypt)
     re_encrypt = _awaitable(Blocking.re_encrypt)
-    seal = _awaitable(Blocking.seal)
-    open = _awaitable(Blocking.open)
+    seal = _awaitable_with_cache(Blocking.seal)
+    open = _awaitable_with_cache(Blocking.open)
     rewrap = _awaitable(Blocking.rewrap)
     generate_data_key = _awaitable(Blocking.generate_data_key)
     mac = _awaitable(Blocking.mac)
