@@ -1,3 +1,5 @@
+import { execFileSync, spawn } from 'node:child_process';
+import { once } from 'node:events';
 import {
   chmodSync,
   linkSync,
@@ -70,4 +72,19 @@ it('frees written frames, but not the bytes that a stream still holds', async ()
   const stdout = new Writable({ write: (chunk, _encoding, done) => done(void held.push(chunk)) });
   await writeOutput({ stdout }, '-', freedOnceWritten([frame]));
   expect([frame.length, held.join('')]).toEqual([0, 'a'.repeat(FRAME_BYTES)]);
+});
+
+it('keeps handling events, such as a signal, while a named pipe is full', async () => {
+  const { context } = linked(0o600);
+  execFileSync('mkfifo', ['pipe'], context);
+  // The reader starts once this process has sent it a line. It fails if it had to start without one.
+  const script = 'exec 3<pipe; read -t 10; status=$?; cat <&3 >/dev/null; exit $status';
+  const reader = spawn('bash', ['-c', script], { cwd: context.cwd });
+  const exit = once(reader, 'exit');
+  function* content() {
+    setImmediate(() => reader.stdin.on('error', () => undefined).end('\n'));
+    yield Buffer.alloc(2 << 20);
+  }
+  expect(await writeOutput(context, 'pipe', content())).toBe(2 << 20);
+  expect(await exit).toEqual([0, null]);
 });

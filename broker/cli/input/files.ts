@@ -145,17 +145,13 @@ async function writeDirectly(context: CliContext, path: string, content: Content
   if (descriptor === 1) return await writeStream(context.stdout, content);
   if (descriptor === 2) return await writeStream(context.stderr, content);
   await using handle = await open(path, descriptor === undefined ? 'w' : 'a');
-  return await writeAll(handle, content);
+  // A pipe can stay full for any time, and a synchronous write would keep signals and timers waiting.
+  return await writeEach(content, (piece) => handle.writeFile(piece));
 }
 
-async function writeStream(stream: CliContext['stdout'], content: Content): Promise<number> {
-  let written = 0;
-  for await (const piece of content) {
-    // A stream without a descriptor may keep the piece after it has called back.
-    await write(stream, 'fd' in stream ? piece : Buffer.from(piece));
-    written += piece.length;
-  }
-  return written;
+function writeStream(stream: CliContext['stdout'], content: Content): Promise<number> {
+  // A stream without a descriptor may keep the piece after it has called back.
+  return writeEach(content, (piece) => write(stream, 'fd' in stream ? piece : Buffer.from(piece)));
 }
 
 /** Keeps the hard links and attributes of `old`. If renaming would lose one, the complete content is copied into `old` instead. */
@@ -364,11 +360,15 @@ async function writeAt(file: FileHandle, bytes: Uint8Array, at: number): Promise
     done += (await file.write(bytes, done, bytes.length - done, at + done)).bytesWritten;
 }
 
-async function writeAll(handle: FileHandle, content: Content): Promise<number> {
+/** Only for a regular file. For a frame, a trip to the thread pool costs more than the write. */
+function writeAll(file: FileHandle, content: Content): Promise<number> {
+  return writeEach(content, (piece) => writeFileSync(file.fd, piece));
+}
+
+async function writeEach(content: Content, writePiece: (piece: Uint8Array) => unknown): Promise<number> {
   let written = 0;
   for await (const piece of content) {
-    // For a frame, a trip to the thread pool costs more than the write.
-    writeFileSync(handle.fd, piece);
+    await writePiece(piece);
     written += piece.length;
   }
   return written;
