@@ -5,7 +5,7 @@
  * `ObjectRef`, which the worker maps to an object handle for the length of one login.
  */
 
-import type { Remedy } from '../broker/common/alarms/remedy.ts';
+import type { Remedy } from '../broker/base/remedy.ts';
 import {
   type Algorithm,
   type EncryptionAlgorithm,

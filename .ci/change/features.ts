@@ -103,6 +103,7 @@ export const FEATURES: Readonly<Record<string, Feature>> = {
   'the server': {
     sources: [
       'broker/server/',
+      'broker/base/',
       'broker/common/',
       'broker/main.ts',
       ...commands('serve config/ status/ clock'),

@@ -1,6 +1,6 @@
 /** Refuses fields that a method does not know, which JavaScript and protobuf would both drop silently. */
 
-import { editDistance } from '../common/text/edit-distance.ts';
+import { editDistance } from '../base/edit-distance.ts';
 import { invalidRequest, type LastmileError } from './transport/errors.ts';
 
 /** The known fields of an object. A nested table describes the field's own object, or those of its list. */

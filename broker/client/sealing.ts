@@ -1,6 +1,6 @@
 /** Implements `seal` and `open`, which encrypt locally in the envelopes that the CLI also reads and writes. */
 
-import { lastmile } from '../common/command-hint.ts';
+import { lastmile } from '../base/command-hint.ts';
 import { type Bytes, joinedBytes } from './bytes.ts';
 import type { DataKeys, KeyScope } from './data-keys.ts';
 import { ByteSource } from './envelope/byte-source.ts';

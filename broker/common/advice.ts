@@ -4,7 +4,7 @@
  */
 
 import { HIDDEN } from '../../policy/names/display-text.ts';
-import type { CommandLine } from './command-hint.ts';
+import type { CommandLine } from '../base/command-hint.ts';
 
 type Part = string | { readonly command: CommandLine };
 

@@ -1,6 +1,6 @@
 /** Loads the code of an optional feature once, and keeps it. */
 
-import { messageOf } from './unknown.ts';
+import { messageOf } from '../base/unknown.ts';
 
 /** Commands report this error by its name (cli/shared/lazy.ts). */
 class OptionalCodeError extends Error {

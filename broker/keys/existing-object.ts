@@ -6,7 +6,7 @@ import { CURVE_FACTS, CURVES, type KeyPurpose, ML_DSA_FACTS } from '../../hsm-ad
 import { profileOf } from '../../hsm-adapters/profiles/token-profile.ts';
 import { excessUsages, unneededUsages } from '../../hsm-adapters/usages.ts';
 import type { EntryValue } from '../audit/entry/entry.ts';
-import { commandName } from '../common/command-hint.ts';
+import { commandName } from '../base/command-hint.ts';
 import { sameBytes } from '../common/crypto/same-bytes.ts';
 import { Failure } from '../common/errors/failure.ts';
 import { kindOf, narrowingChanges } from './expected-attributes.ts';

@@ -6,7 +6,7 @@
  * version, which keeps known data keys out of all later versions. Those are *safe*.
  */
 
-import { lastmile } from '../common/command-hint.ts';
+import { lastmile } from '../base/command-hint.ts';
 import { Failure } from '../common/errors/failure.ts';
 import { everyObject, type KeyCatalog, type KeyVersion } from './key-catalog.ts';
 import { isDestroyedOrDestroying } from './key-state.ts';

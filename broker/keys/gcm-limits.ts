@@ -1,8 +1,8 @@
 /** Enforces the AES-GCM encryption limit for random IVs, and detects repeated IVs. */
 
 import { BoundedMap } from '../../policy/names/bounded-map.ts';
+import { SerialWork } from '../base/serial-work.ts';
 import { Failure } from '../common/errors/failure.ts';
-import { SerialWork } from '../common/serial-work.ts';
 import type { Cluster } from '../state/cluster/cluster.ts';
 import type { EncryptionRows, EncryptionStore } from '../state/tables/encryption-rows.ts';
 import { isUsableIv } from './ciphertext.ts';

@@ -9,12 +9,12 @@ import {
 import { needsKeyPerToken, specFor } from '../../hsm-adapters/algorithms.ts';
 import { profileOf } from '../../hsm-adapters/profiles/token-profile.ts';
 import { excessUsages } from '../../hsm-adapters/usages.ts';
+import { lastmileLine } from '../base/command-hint.ts';
+import { SerialWork } from '../base/serial-work.ts';
 import type { Alarm } from '../common/alarms/alarm.ts';
 import { remedyMetadata } from '../common/alarms/remedy-text.ts';
-import { lastmileLine } from '../common/command-hint.ts';
 import { toOperatorFailure } from '../common/errors/adapter-failure.ts';
 import { Failure } from '../common/errors/failure.ts';
-import { SerialWork } from '../common/serial-work.ts';
 import type { Freezes } from '../state/freezes.ts';
 import type { KeyChanges } from '../state/tables/rotation-rows.ts';
 import {

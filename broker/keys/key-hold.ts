@@ -1,8 +1,8 @@
 /** Defines the hold that a restore puts on a key version, and the error with which a held version refuses work. */
 
-import type { Step } from '../common/alarms/remedy.ts';
+import { lastmileLine } from '../base/command-hint.ts';
+import type { Step } from '../base/remedy.ts';
 import { remedyMetadata } from '../common/alarms/remedy-text.ts';
-import { lastmileLine } from '../common/command-hint.ts';
 import { Failure } from '../common/errors/failure.ts';
 import type { KeyState } from './key-state.ts';
 

@@ -18,9 +18,9 @@ import {
   RENEWAL_CA_KEY,
 } from '../../policy/names/key-name.ts';
 import { isPoolKeyName, parsePoolKeyName, poolKeyType } from '../../policy/names/pool-key-name.ts';
-import type { Step } from '../common/alarms/remedy.ts';
+import { lastmile, lastmileLine } from '../base/command-hint.ts';
+import type { Step } from '../base/remedy.ts';
 import { remedyMetadata } from '../common/alarms/remedy-text.ts';
-import { lastmile, lastmileLine } from '../common/command-hint.ts';
 import { Failure } from '../common/errors/failure.ts';
 import { isRolledBack } from '../state/tables/key-rows.ts';
 import type { KeyChanges } from '../state/tables/rotation-rows.ts';

@@ -1,8 +1,8 @@
 /** Stores the AES-GCM blocks that a member reserved without the database, until the cluster has counted them. */
 
 import type { z } from 'zod';
+import { SerialWork } from '../base/serial-work.ts';
 import { replaceFile } from '../common/fs/replace-file.ts';
-import { SerialWork } from '../common/serial-work.ts';
 import { loadStateFileSync } from '../common/state-files/load.ts';
 import { statePath } from '../common/state-files/names.ts';
 import type { PENDING_ENCRYPTIONS } from '../common/state-files/schemas.ts';

@@ -2,7 +2,7 @@
 
 import { isServing, type TokenAdapter } from '../../hsm-adapters/adapter.ts';
 import { mustBeNamed } from '../../hsm-adapters/profiles/token-profile.ts';
-import { lastmile } from '../common/command-hint.ts';
+import { lastmile } from '../base/command-hint.ts';
 import { Failure } from '../common/errors/failure.ts';
 import { isRolledBack } from '../state/tables/key-rows.ts';
 import { Blocked } from './blockers/blocker.ts';

@@ -2,7 +2,7 @@
 
 import { isDeepStrictEqual } from 'node:util';
 import { AdapterError } from '../../hsm-adapters/adapter.ts';
-import { lastmile } from '../common/command-hint.ts';
+import { lastmile } from '../base/command-hint.ts';
 import { Failure } from '../common/errors/failure.ts';
 import { kindOf } from './expected-attributes.ts';
 import { everyObject, type KeyCatalog, type KeyVersion } from './key-catalog.ts';

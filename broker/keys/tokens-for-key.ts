@@ -3,9 +3,9 @@
 import { isServing, type TokenAdapter } from '../../hsm-adapters/adapter.ts';
 import { needsKeyPerToken } from '../../hsm-adapters/algorithms.ts';
 import { mustBeNamed, profileOf, roleRestriction } from '../../hsm-adapters/profiles/token-profile.ts';
-import type { Step } from '../common/alarms/remedy.ts';
+import { lastmileLine } from '../base/command-hint.ts';
+import type { Step } from '../base/remedy.ts';
 import { remedyMetadata } from '../common/alarms/remedy-text.ts';
-import { lastmileLine } from '../common/command-hint.ts';
 import { Failure } from '../common/errors/failure.ts';
 import { Blocked, tokenBlocker } from './blockers/blocker.ts';
 import type { KeyVersion } from './key-catalog.ts';

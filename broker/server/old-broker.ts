@@ -3,10 +3,10 @@
 import { setTimeout as pause } from 'node:timers/promises';
 import { INDEX_FORMAT } from '../audit/query/index/block-store.ts';
 import { FileStorage } from '../audit/write/file-storage.ts';
-import { lastmile } from '../common/command-hint.ts';
+import { lastmile } from '../base/command-hint.ts';
+import { messageOf } from '../base/unknown.ts';
 import { statePath } from '../common/state-files/names.ts';
 import { VERSION } from '../common/telemetry/version.ts';
-import { messageOf } from '../common/unknown.ts';
 import { removeStateCopy, STATE_SCHEMA } from '../state/sqlite/database.ts';
 import { authenticationSettings } from './config/governed-settings.ts';
 import { waitAtMost } from './process/timeout.ts';

@@ -2,7 +2,7 @@
 
 import { accessSync, constants, existsSync, readFileSync } from 'node:fs';
 import { dirname } from 'node:path';
-import { shellPath } from '../common/command-hint.ts';
+import { shellPath } from '../base/command-hint.ts';
 import { CliError, EXIT } from '../common/errors/cli-error.ts';
 import type { LastmileConfig } from './config/config.ts';
 

@@ -1,13 +1,13 @@
 /** Implements `lastmile serve`: starts the broker, handles signals and shuts down gracefully. */
 
 import { realpathSync } from 'node:fs';
+import { messageOf } from '../base/unknown.ts';
 import type { Alarm } from '../common/alarms/alarm.ts';
 import { formatAddress } from '../common/config/values.ts';
 import { CliError, EXIT } from '../common/errors/cli-error.ts';
 import { printInBackground } from '../common/fs/background-output.ts';
 import { createLog, type Log, withMinimumLevel } from '../common/telemetry/log.ts';
 import { logAlarm } from '../common/telemetry/log-alarm.ts';
-import { messageOf } from '../common/unknown.ts';
 import { type LastmileConfig, loadOwnConfig } from './config/config.ts';
 import { MetricsListener } from './metrics-listener.ts';
 import { takeOver } from './new-broker.ts';

@@ -8,7 +8,7 @@ import { loadPolicyCode } from '../api/wire/certificate-code.ts';
 import { type Recovered, recover } from '../audit/recovery.ts';
 import type { Sequencer } from '../audit/sequencer.ts';
 import { FileStorage } from '../audit/write/file-storage.ts';
-import { commandName, lastmile } from '../common/command-hint.ts';
+import { commandName, lastmile } from '../base/command-hint.ts';
 import { SignatureVerifier } from '../common/crypto/signature-verifier.ts';
 import { statePath } from '../common/state-files/names.ts';
 import { KeyCatalog, type KeyVersion } from '../keys/key-catalog.ts';

@@ -1,8 +1,8 @@
 /** Persists restrictive changes with retries, and serialises writes that concern the same subject. */
 
+import { SerialWork } from '../base/serial-work.ts';
 import { describeWriteFailure } from '../common/errors/disk-full.ts';
 import { Failure } from '../common/errors/failure.ts';
-import { SerialWork } from '../common/serial-work.ts';
 
 interface Restriction {
   /** Writes with the same key are stored in order, and a later one replaces the retry of an earlier one. */

@@ -1,8 +1,8 @@
 /** Defines the refusals to start that an operator can end, each with its remedy. */
 
-import type { Remedy, Step } from '../common/alarms/remedy.ts';
+import { lastmileLine } from '../base/command-hint.ts';
+import type { Remedy, Step } from '../base/remedy.ts';
 import { stepText } from '../common/alarms/remedy-text.ts';
-import { lastmileLine } from '../common/command-hint.ts';
 import { StateError } from './sqlite/database.ts';
 
 const ACCEPT_LOG = lastmileLine`audit accept --reason '…'`;

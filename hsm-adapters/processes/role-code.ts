@@ -162,9 +162,9 @@ export const WORKLOAD_API_CODE: RoleCode = {
 export const WORKER_CODE: RoleCode = {
   program: 'hsm-adapters/pkcs11/worker/worker',
   own: [
-    'broker/common/command-hint',
-    'broker/common/serial-work',
-    'broker/common/text/decode',
+    'broker/base/command-hint',
+    'broker/base/serial-work',
+    'broker/base/decode',
     'broker/proto/algorithms',
     'broker/proto/jwk',
     'hsm-adapters/adapter',
@@ -194,7 +194,7 @@ export const DOCTOR_CODE: RoleCode = {
 
 const VERIFIER_BASE = [
   'broker/common/errors/failure',
-  'broker/common/text/pasted',
+  'broker/base/pasted',
   'broker/identity/verifier/child/',
   'broker/identity/verifier/protocol',
   'broker/proto/causes',
@@ -207,7 +207,7 @@ export const VERIFIER_CODE: RoleCode = {
     ...VERIFIER_BASE,
     'broker/identity/jwt/',
     'broker/identity/oidc/',
-    'broker/common/text/decode',
+    'broker/base/decode',
     'policy/names/',
   ],
   packages: ['@exodus/bytes', 'jose'],
@@ -278,9 +278,10 @@ export const EGRESS_CODE: RoleCode = {
     'broker/api/egress/notification',
     'broker/api/egress/ocsf/',
     'broker/api/egress/protocol',
+    'broker/base/decode',
+    'broker/base/serial-work',
     'broker/common/backoff',
     'broker/common/http/',
-    'broker/common/serial-work',
     'broker/common/text/',
     'hsm-adapters/processes/',
     'policy/names/peer-address',

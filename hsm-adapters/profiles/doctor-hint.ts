@@ -1,6 +1,6 @@
 /** The advice for a token that refuses a key's template. */
 
-import { commandName } from '../../broker/common/command-hint.ts';
+import { commandName } from '../../broker/base/command-hint.ts';
 
 export const DOCTOR_HINT: string = `run ${commandName('doctor')}, which names the attribute and prints the overrides that fix it`;
 

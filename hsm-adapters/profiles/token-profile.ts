@@ -1,6 +1,6 @@
 /** Reads a configured token's HSM profile and its overrides. */
 
-import { isRecord } from '../../broker/common/unknown.ts';
+import { isRecord } from '../../broker/base/unknown.ts';
 import type { TokenAdapter, TokenConfig } from '../adapter.ts';
 import type { Profile } from './profile.ts';
 import { findProfile } from './profiles.ts';

@@ -2,7 +2,7 @@
 
 import { hash } from 'node:crypto';
 import { existsSync, readFileSync } from 'node:fs';
-import { lastmileLine } from '../../broker/common/command-hint.ts';
+import { lastmileLine } from '../../broker/base/command-hint.ts';
 import type { PinReference, TokenProblem } from '../adapter.ts';
 
 export type SealedPinReference = PinReference & { readonly kind: 'file'; readonly sealed: string };

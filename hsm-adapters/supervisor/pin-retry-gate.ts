@@ -1,7 +1,7 @@
 /** Limits PIN retries by authorising and recording every login attempt, so that a wrong PIN cannot lock the HSM. */
 
-import { lastmile, lastmileLine } from '../../broker/common/command-hint.ts';
-import { messageOf } from '../../broker/common/unknown.ts';
+import { lastmile, lastmileLine } from '../../broker/base/command-hint.ts';
+import { messageOf } from '../../broker/base/unknown.ts';
 import {
   type BlockedBy,
   type Device,

@@ -3,7 +3,7 @@
 import type { Stats } from 'node:fs';
 import { readdir, readFile, realpath, stat } from 'node:fs/promises';
 import { dirname, isAbsolute, join, resolve } from 'node:path';
-import { shellPath } from '../../broker/common/command-hint.ts';
+import { shellPath } from '../../broker/base/command-hint.ts';
 import type { TokenConfig } from '../adapter.ts';
 import type { ChildUser } from '../processes/child-side.ts';
 import { findProfile } from '../profiles/profiles.ts';

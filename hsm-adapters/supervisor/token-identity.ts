@@ -1,6 +1,6 @@
 /** Decides whether a token has an identity that its keys can be filed under. Without one, it gets no PIN. */
 
-import { lastmileLine } from '../../broker/common/command-hint.ts';
+import { lastmileLine } from '../../broker/base/command-hint.ts';
 import { isPlaceholderSerial, type TokenAdapter, type TokenProblem } from '../adapter.ts';
 
 const SET_IDENTITY =

@@ -1,7 +1,7 @@
 /** Tracks the phase of a token's supervisor and derives the state and hints that operators see. */
 
-import { lastmile } from '../../broker/common/command-hint.ts';
-import { messageOf } from '../../broker/common/unknown.ts';
+import { lastmile } from '../../broker/base/command-hint.ts';
+import { messageOf } from '../../broker/base/unknown.ts';
 import type { BlockedBy, TokenProblem, TokenState } from '../adapter.ts';
 import type { FileAccessProblem } from './token-files.ts';
 

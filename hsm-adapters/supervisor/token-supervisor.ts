@@ -1,6 +1,6 @@
 /** Supervises one token's worker process and recovers from every failure that needs no operator decision. */
 
-import { messageOf } from '../../broker/common/unknown.ts';
+import { messageOf } from '../../broker/base/unknown.ts';
 import {
   AdapterError,
   type BlockedBy,

@@ -3,7 +3,7 @@
  * the broker never produces, which could satisfy a condition that no real request satisfies.
  */
 
-import { isRecord } from '../../broker/common/unknown.ts';
+import { isRecord } from '../../broker/base/unknown.ts';
 import {
   type EncryptionContext,
   encryptionContextProblem,

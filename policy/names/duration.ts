@@ -1,6 +1,6 @@
 /** Parses and formats the durations of a policy file. */
 
-import { UNIT_MS } from '../../broker/common/text/duration-units.ts';
+import { UNIT_MS } from '../../broker/base/duration-units.ts';
 
 /** One number and one unit, such as `500ms`, `10s`, `15m`, `8h` or `30d`. */
 export const DURATION: RegExp = /^([1-9][0-9]{0,8})(ms|s|m|h|d)$/;

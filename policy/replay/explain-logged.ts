@@ -1,6 +1,6 @@
 /** Explains a logged request. The outcome is the recorded one; replay only supplies each rule's verdict. */
 
-import { isRecord } from '../../broker/common/unknown.ts';
+import { isRecord } from '../../broker/base/unknown.ts';
 import type { RuleVerdict } from '../decision.ts';
 import { describeRuleDenial, type ExplainedRequest, isUnrelated, NAME_GAP, nearestFirst } from './explain.ts';
 import { explainRecorded, unjudgedRules } from './missing-content.ts';

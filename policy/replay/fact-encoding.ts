@@ -1,6 +1,6 @@
 /** Encodes the facts of typed content as JSON without nulls or fractions, which an entry cannot hold. */
 
-import { isRecord } from '../../broker/common/unknown.ts';
+import { isRecord } from '../../broker/base/unknown.ts';
 import type { FactValue } from '../decision.ts';
 
 export type InputValue =

@@ -5,7 +5,7 @@
  * Marks in the facts show where content was omitted. A mark has a claim's name only if a rule names that claim.
  */
 
-import { isRecord } from '../../broker/common/unknown.ts';
+import { isRecord } from '../../broker/base/unknown.ts';
 import { ITEMS, MEMBERS, presenceAt, valueAt } from '../condition/content-reads.ts';
 import { areReadable } from '../condition/facts.ts';
 import type { ContentRead, ContentStep, DecisionInputs, Facts, FactValue } from '../decision.ts';

@@ -1,6 +1,6 @@
 /** Reconstructs requests and their decisions from audit entries, for replay. */
 
-import { isRecord } from '../../broker/common/unknown.ts';
+import { isRecord } from '../../broker/base/unknown.ts';
 import { type DecisionInputs, type KeyUseQuery, RAW_SIGNING_ENDED } from '../decision.ts';
 import type { IdentityFacts } from '../names/identity-facts.ts';
 import { hostOfPeer } from '../names/peer-address.ts';

@@ -6,7 +6,7 @@
  * key allows raw signing) and `expires` (a JWT's or certificate's expiry, in Unix milliseconds).
  */
 
-import { isRecord } from '../../broker/common/unknown.ts';
+import { isRecord } from '../../broker/base/unknown.ts';
 import type { ContentRead, DecisionInputs } from '../decision.ts';
 import { CONTENTS } from '../operations.ts';
 import type { InputValue } from './fact-encoding.ts';

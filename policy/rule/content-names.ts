@@ -1,6 +1,6 @@
 /** Reads the content constraints that say what a rule is about, such as audiences, unlike bounds such as a lifetime. */
 
-import { isRecord } from '../../broker/common/unknown.ts';
+import { isRecord } from '../../broker/base/unknown.ts';
 import type { DecisionInputs, Facts } from '../decision.ts';
 import { matchesText } from '../names/text-pattern.ts';
 import type { FactsType } from '../operations.ts';

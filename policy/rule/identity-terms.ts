@@ -1,6 +1,6 @@
 /** Checks a caller's identity against a rule's `evidence`, `proof`, `subjects` and `statements`. */
 
-import { commandName } from '../../broker/common/command-hint.ts';
+import { commandName } from '../../broker/base/command-hint.ts';
 import { HARDWARE_KINDS, isHardware } from '../../broker/proto/hardware-kinds.ts';
 import type { ClientFeature, IdentityInputs } from '../decision.ts';
 import type { AppraisedEvidence } from '../names/attested.ts';

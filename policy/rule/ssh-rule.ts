@@ -1,6 +1,6 @@
 /** Checks an SSH certificate against a rule's `ssh` constraints, and derives the constraints that allow just one. */
 
-import { isRecord } from '../../broker/common/unknown.ts';
+import { isRecord } from '../../broker/base/unknown.ts';
 import type { Facts } from '../decision.ts';
 import { formatDuration } from '../names/duration.ts';
 import { matchesText } from '../names/text-pattern.ts';

@@ -4,7 +4,7 @@
  * A list in flow style is left whole.
  */
 
-import { decodeLossily } from '../../broker/common/text/decode.ts';
+import { decodeLossily } from '../../broker/base/decode.ts';
 
 interface List {
   readonly name: string;

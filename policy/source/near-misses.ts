@@ -1,6 +1,6 @@
 /** Recognizes YAML that looks right and means something else, usually after a copy from a web page or a word processor. */
 
-import { CURLY_QUOTE, SPECIAL_SPACE, typographicCause } from '../../broker/common/text/pasted.ts';
+import { CURLY_QUOTE, SPECIAL_SPACE, typographicCause } from '../../broker/base/pasted.ts';
 
 const DOTTED_THOUSANDS = /[1-9]\d{0,2}\.\d{3}(?![\d.])/;
 const SUSPECT = new RegExp(`${CURLY_QUOTE.source}|${SPECIAL_SPACE.source}|[ [,:]${DOTTED_THOUSANDS.source}`);

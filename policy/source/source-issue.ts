@@ -1,6 +1,6 @@
 /** Defines and formats the errors and warnings for policy and configuration files. */
 
-import { editDistance } from '../../broker/common/text/edit-distance.ts';
+import { editDistance } from '../../broker/base/edit-distance.ts';
 import { HIDDEN } from '../names/display-text.ts';
 
 export interface SourceIssue {

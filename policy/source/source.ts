@@ -18,7 +18,7 @@ import {
   type Node,
   Parser,
 } from 'yaml';
-import { decodeText, InputFileError } from '../../broker/common/text/decode.ts';
+import { decodeText, InputFileError } from '../../broker/base/decode.ts';
 import { type Finding, valueFindingId } from './finding.ts';
 import { ItemCounter, type ItemLimits, type LexemeType } from './item-counter.ts';
 import { KnownItems } from './known-items.ts';

@@ -4,7 +4,7 @@
  * cannot affect the next part.
  */
 
-import { decodeText, encodingOf, InputFileError } from '../../broker/common/text/decode.ts';
+import { decodeText, encodingOf, InputFileError } from '../../broker/base/decode.ts';
 import { PolicyError } from '../source/source-issue.ts';
 
 /** Small enough that 100 tenants leave space for the platform's part. */

@@ -1,4 +1,4 @@
-/** Extracts the commands that a source file's messages suggest, with or without broker/common/command-hint.ts. */
+/** Extracts the commands that a source file's messages suggest, with or without broker/base/command-hint.ts. */
 
 import { VERBS } from './lastmile-program.ts';
 import { withoutComments } from './source-files.ts';

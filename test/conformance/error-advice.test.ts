@@ -21,7 +21,7 @@ const BARE_OPTIONS: Readonly<Record<string, string>> = {
   // The arguments of a child process.
   'broker/server/upgrade/supervisor.ts': '--config',
   // The command builder itself.
-  'broker/common/command-hint.ts': '--online --reason',
+  'broker/base/command-hint.ts': '--online --reason',
   // A decrement.
   'broker/audit/entry/json-bytes.ts': '--at',
   // An option of Docker.

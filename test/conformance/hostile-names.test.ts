@@ -5,7 +5,7 @@ import { readFileSync } from 'node:fs';
 import { fileURLToPath } from 'node:url';
 import * as fc from 'fast-check';
 import { expect, test } from 'vitest';
-import { lastmileLine } from '../../broker/common/command-hint.ts';
+import { lastmileLine } from '../../broker/base/command-hint.ts';
 import { adviceIn } from './advice-in-source.ts';
 import { valueReader } from './lastmile-program.ts';
 import { productFiles } from './source-files.ts';

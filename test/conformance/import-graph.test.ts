@@ -96,6 +96,10 @@ describe('the import graph', () => {
 
 describe('the import check', () => {
   test.each([
+    ['broker/base/decode.ts', 'node:fs'],
+    ['broker/base/decode.ts', 'broker/proto/algorithms.ts'],
+    ['broker/base/decode.ts', 'policy/names/duration.ts'],
+    ['hsm-adapters/adapter.ts', 'broker/common/text/pem.ts'],
     ['policy/rule/windows.ts', 'node:fs'],
     ['policy/rule/windows.ts', 'zod'],
     ['policy/rule/windows.ts', 'broker/common/errors/failure.ts'],

@@ -2,9 +2,12 @@
 
 import type { Arrow } from './source-files.ts';
 
-/** The modules of `broker/`, lowest layer first. A module imports only from lower layers, `policy/` and `hsm-adapters/`. */
+/**
+ * The modules of `broker/`, lowest layer first. A module imports only from lower layers, `policy/` and `hsm-adapters/`.
+ * Those two stand on the lowest layer, which imports nothing of ours.
+ */
 const LAYERS = [
-  ['proto'],
+  ['base', 'proto'],
   ['common'],
   ['audit', 'state', 'client'],
   ['identity', 'approvals', 'keys'],
@@ -15,6 +18,7 @@ const LAYERS = [
   ['main.ts'],
 ];
 
+const BASE = 'broker/base/';
 const ALGORITHM_TABLE = 'broker/proto/algorithms.ts';
 const ALGORITHMS = 'hsm-adapters/algorithms.ts';
 const ADAPTER = ['hsm-adapters/adapter.ts', 'hsm-adapters/firmware.ts', 'hsm-adapters/usages.ts', ALGORITHMS];
@@ -30,6 +34,8 @@ const CONFIG_SCHEMA = [
 
 /** Folders that may import only themselves and the listed prefixes. Every matching entry applies. */
 const CONFINED: Record<string, string[]> = {
+  // Every module and process may load these helpers, `policy/` too, so they do no I/O.
+  [BASE]: [],
   // Pure: the same policy and request always give the same decision.
   'policy/': [
     // For digests only.
@@ -39,31 +45,15 @@ const CONFINED: Record<string, string[]> = {
     'broker/proto/context-limits.ts',
     'broker/proto/hardware-kinds.ts',
     'broker/proto/methods.ts',
-    'broker/common/command-hint.ts',
-    'broker/common/unknown.ts',
-    'broker/common/text/decode.ts',
-    'broker/common/text/duration-units.ts',
-    'broker/common/text/edit-distance.ts',
-    'broker/common/text/pasted.ts',
+    BASE,
   ],
-  'hsm-adapters/': [
-    'node:',
-    ALGORITHM_TABLE,
-    'broker/proto/jwk.ts',
-    'broker/common/alarms/remedy.ts',
-    'broker/common/command-hint.ts',
-    'broker/common/serial-work.ts',
-    'broker/common/unknown.ts',
-    'broker/common/text/',
-  ],
+  'hsm-adapters/': ['node:', ALGORITHM_TABLE, 'broker/proto/jwk.ts', BASE],
   [ALGORITHM_TABLE]: [],
   [ALGORITHMS]: [ALGORITHM_TABLE],
   [PROCESSES]: ['node:'],
   'hsm-adapters/pkcs11/': [
     'node:',
-    'broker/common/command-hint.ts',
-    'broker/common/serial-work.ts',
-    'broker/common/text/decode.ts',
+    BASE,
     'broker/proto/jwk.ts',
     ...ADAPTER,
     PROCESSES,
@@ -76,16 +66,15 @@ const CONFINED: Record<string, string[]> = {
     'node:',
     'broker/proto/',
     'broker/common/backoff.ts',
-    'broker/common/command-hint.ts',
+    BASE,
     'broker/common/text/',
     'broker/common/fs/background-output.ts',
     'broker/common/fs/standard-streams.ts',
     'broker/common/fs/unfinished-files.ts',
     'broker/common/http/send.ts',
-    'broker/common/serial-work.ts',
   ],
   // Auditors run these on a copy of the log, without a broker.
-  'broker/audit/tlog/': ['node:crypto', 'broker/common/text/decode.ts'],
+  'broker/audit/tlog/': ['node:crypto', 'broker/base/decode.ts'],
   'broker/audit/entry/': ['broker/audit/tlog/', 'broker/common/errors/', 'broker/proto/'],
   // Runs in a browser.
   'broker/api/approver-pages/pages/': ['broker/proto/page-calls.ts', 'policy/operations.ts'],
@@ -114,7 +103,8 @@ const CONFINED: Record<string, string[]> = {
     'broker/api/egress/',
     'broker/common/backoff.ts',
     'broker/common/http/',
-    'broker/common/serial-work.ts',
+    'broker/base/decode.ts',
+    'broker/base/serial-work.ts',
     'broker/common/text/',
     PROCESSES,
   ],
@@ -248,7 +238,7 @@ const IMPORTERS: Record<string, string[]> = {
   'broker/common/http/send.ts': ['broker/client/', 'broker/cli/commands/login/'],
   'broker/common/http/http-client.ts': ['broker/api/egress/child/', 'broker/identity/bundles/fetcher/child/'],
 
-  '@exodus/bytes': ['broker/common/text/decode.ts'],
+  '@exodus/bytes': ['broker/base/decode.ts'],
   '@grpc/': ['broker/api/gateway/child/', 'broker/client/'],
   '@marcbachmann/cel-js': ['policy/condition/'],
   '@noble/curves': ['broker/cli/proof/signed-digest.ts'],

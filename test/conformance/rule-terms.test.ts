@@ -17,7 +17,7 @@ const [FIELD, PART, TERM, ENTRY] = [...section.matchAll(/```ts\n(.*?)```/gs)].ma
 const COPIED = [
   'policy',
   'broker/proto',
-  'broker/common',
+  'broker/base',
   'hsm-adapters/algorithms.ts',
   'package.json',
   'tsconfig.json',

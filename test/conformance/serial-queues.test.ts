@@ -39,5 +39,5 @@ test('no product file chains promises into a queue of its own', () => {
   const chaining = productFiles(root).filter(
     (path) => !EXEMPT.includes(path) && hasChain(readFileSync(join(root, path), 'utf8')),
   );
-  expect(chaining, 'use SerialWork from broker/common/serial-work.ts').toEqual([]);
+  expect(chaining, 'use SerialWork from broker/base/serial-work.ts').toEqual([]);
 });

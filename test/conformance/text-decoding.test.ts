@@ -6,7 +6,7 @@ import { expect, it } from 'vitest';
 import { productFiles, withoutComments } from './source-files.ts';
 
 const ROOT = join(import.meta.dirname, '../..');
-const DECODER = 'broker/common/text/decode.ts';
+const DECODER = 'broker/base/decode.ts';
 
 const WAYS = {
   detection:
@@ -21,7 +21,7 @@ const ALLOWED = {
     // These only name, refuse or hide a mark.
     'broker/cli/shared/output.ts',
     'broker/common/text/encoded-bytes.ts',
-    'broker/common/text/pasted.ts',
+    'broker/base/pasted.ts',
     'policy/source/source.ts',
   ],
   'lossy read': [

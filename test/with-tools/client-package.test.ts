@@ -99,6 +99,7 @@ describe('the standalone client package', () => {
     expect(readdirSync(installed()).sort()).toEqual([
       'LICENSE',
       'README.md',
+      'base',
       'client',
       'common',
       'package.json',

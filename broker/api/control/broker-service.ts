@@ -1,7 +1,7 @@
 /** Implements the Admin RPCs that manage the process. None accepts a path, so no caller chooses the executable. */
 
+import { commandName } from '../../base/command-hint.ts';
 import type { Alarm } from '../../common/alarms/alarm.ts';
-import { commandName } from '../../common/command-hint.ts';
 import { Failure } from '../../common/errors/failure.ts';
 import { takeOverrideProof } from '../../common/state-files/override-proof.ts';
 import type { BrokerFiles } from '../../proto/gen/lastmile/v1/BrokerFiles.ts';

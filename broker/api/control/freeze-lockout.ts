@@ -2,7 +2,7 @@
 
 import type { PolicySet } from '../../../policy/decision.ts';
 import { firstEntries, type LogQueries } from '../../audit/query/queries.ts';
-import { lastmile } from '../../common/command-hint.ts';
+import { lastmile } from '../../base/command-hint.ts';
 import type { WorkloadIdentity } from '../../identity/identity.ts';
 import type { Freezes } from '../../state/freezes.ts';
 import type { FreezeRow } from '../../state/tables/freeze-rows.ts';

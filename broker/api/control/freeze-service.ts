@@ -7,7 +7,7 @@ import type { EvidenceSource } from '../../../policy/names/identity-facts.ts';
 import { parseSpiffeId, SpiffeIdError } from '../../../policy/names/spiffe-id.ts';
 import { findCredentialKey } from '../../audit/query/credential-key.ts';
 import type { LogReader } from '../../audit/reader/log-reader.ts';
-import { commandName } from '../../common/command-hint.ts';
+import { commandName } from '../../base/command-hint.ts';
 import { Failure } from '../../common/errors/failure.ts';
 import { SNP_HEX_DIGITS } from '../../identity/hardware/claims.ts';
 import type { KeyCatalog } from '../../keys/key-catalog.ts';

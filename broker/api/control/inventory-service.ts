@@ -2,7 +2,7 @@
 
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { ListedObject } from '../../../hsm-adapters/adapter.ts';
-import { lastmile } from '../../common/command-hint.ts';
+import { lastmile } from '../../base/command-hint.ts';
 import { toOperatorFailure } from '../../common/errors/adapter-failure.ts';
 import { Failure } from '../../common/errors/failure.ts';
 import { kindOf } from '../../keys/expected-attributes.ts';

@@ -1,7 +1,7 @@
 /** Implements Admin.DeclarePinChange, and describes the date of a token's PIN. */
 
 import { parseInstant } from '../../../policy/names/instant.ts';
-import { lastmile } from '../../common/command-hint.ts';
+import { lastmile } from '../../base/command-hint.ts';
 import { Failure } from '../../common/errors/failure.ts';
 import { isFutureDated } from '../../common/schedule-clock.ts';
 import type { PinOwner } from '../../keys/tokens/pin-age/pin-date.ts';

@@ -1,6 +1,6 @@
 /** Lists the lines of renewals, and implements Admin.DismissCertificates. */
 
-import { lastmile } from '../../common/command-hint.ts';
+import { lastmile } from '../../base/command-hint.ts';
 import { Failure } from '../../common/errors/failure.ts';
 import type { LineMonitor } from '../../keyuse/renewal/line-monitor.ts';
 import type { RenewalLines__Output } from '../../proto/gen/lastmile/v1/RenewalLines.ts';

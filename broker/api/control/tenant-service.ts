@@ -7,7 +7,7 @@ import { isReservedKeyName } from '../../../policy/names/key-name.ts';
 import { PolicyError, type SourceIssue } from '../../../policy/source/source-issue.ts';
 import { tenantFileName } from '../../../policy/tenants/compose.ts';
 import { joinPolicy, splitPolicy, type TenantFile, withTenantFile } from '../../../policy/tenants/parts.ts';
-import { commandName } from '../../common/command-hint.ts';
+import { commandName } from '../../base/command-hint.ts';
 import { Failure } from '../../common/errors/failure.ts';
 import type { KeyCatalog } from '../../keys/key-catalog.ts';
 import { truncateForAudit } from './free-text.ts';

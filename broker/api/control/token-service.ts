@@ -2,7 +2,7 @@
 
 import { reportedCustody } from '../../../hsm-adapters/profiles/software-modules.ts';
 import { describeOverrides } from '../../../hsm-adapters/profiles/token-profile.ts';
-import { lastmile } from '../../common/command-hint.ts';
+import { lastmile } from '../../base/command-hint.ts';
 import { Failure } from '../../common/errors/failure.ts';
 import type { KeyCatalog } from '../../keys/key-catalog.ts';
 import type { TokenKeys } from '../../keys/token-keys.ts';

@@ -9,7 +9,7 @@ import { ExportingLog, minute } from '../../../test/fakes/audit/exporting-log.ts
 import { RepeatFixture } from '../../../test/fakes/key-use/idempotency-fixture.ts';
 import { callerOf, callFor, failureOf, policyOf } from '../../../test/fakes/key-use/key-use-fixture.ts';
 import { typedSigner } from '../../../test/fakes/key-use/typed-signer.ts';
-import { SerialWork } from '../../common/serial-work.ts';
+import { SerialWork } from '../../base/serial-work.ts';
 import { TokenPool } from '../../keys/tokens/token-pool.ts';
 import { Enforcer } from '../../keyuse/enforcement/enforcer.ts';
 import { ITEMS_PER_TURN } from '../../keyuse/operations/usable-keys.ts';

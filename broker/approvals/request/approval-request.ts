@@ -9,7 +9,7 @@ import { contextEntries, contextOf, type RequestContext } from '../../../policy/
 import type { Branch, Seats } from '../../../policy/quorum.ts';
 import { describeBranches, describeSeats } from '../../../policy/rule/describe-quorum.ts';
 import { canonicalize } from '../../audit/entry/canonical.ts';
-import { isRecord } from '../../common/unknown.ts';
+import { isRecord } from '../../base/unknown.ts';
 import { inlineContent, SHOWN_TEXT_BYTES } from './inline-content.ts';
 import type { Manifest } from './manifest.ts';
 

@@ -1,6 +1,6 @@
 /** Converts typed-signing facts to the form that approvers see, and back for comparison with an audit entry. */
 
-import { isRecord } from '../../common/unknown.ts';
+import { isRecord } from '../../base/unknown.ts';
 
 /** Timestamps are left out of the approved content, so that a retry a minute later matches the same approval. */
 const TIMESTAMP_FACTS: Readonly<Record<string, readonly string[]>> = {

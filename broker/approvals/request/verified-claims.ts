@@ -2,7 +2,7 @@
 
 import { isPartialList } from '../../../policy/names/partial-list.ts';
 import type { Approver, Quorum } from '../../../policy/quorum.ts';
-import { isRecord } from '../../common/unknown.ts';
+import { isRecord } from '../../base/unknown.ts';
 import { isHardware } from '../../proto/hardware-kinds.ts';
 import type { ClaimSet } from '../../state/tables/approval-rows.ts';
 

@@ -1,7 +1,7 @@
 /** Reconstructs the chain heads at any published tree size from the nearest earlier snapshot and later entries. */
 
 import { setImmediate as nextTurn } from 'node:timers/promises';
-import { SerialWork } from '../../common/serial-work.ts';
+import { SerialWork } from '../../base/serial-work.ts';
 import { equalHashes, HASH_BYTES, leafHash, TlogError } from '../tlog/hash.ts';
 import { readFields } from '../tlog/heads/chains.ts';
 import type { SubjectHead } from '../tlog/heads/heads-map.ts';

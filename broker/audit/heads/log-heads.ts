@@ -2,7 +2,7 @@
 
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import { BoundedMap } from '../../../policy/names/bounded-map.ts';
-import { SerialWork } from '../../common/serial-work.ts';
+import { SerialWork } from '../../base/serial-work.ts';
 import { type Appended, AuditError, type EntryDraft } from '../entry/entry.ts';
 import { parseEntry } from '../entry/entry-format.ts';
 import type { Publisher } from '../publish/publisher.ts';

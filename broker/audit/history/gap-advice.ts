@@ -1,7 +1,7 @@
 /** Tells the user the way out of a gap. */
 
+import { lastmileLine } from '../../base/command-hint.ts';
 import { commandStep, distinctTexts, type Text } from '../../common/advice.ts';
-import { lastmileLine } from '../../common/command-hint.ts';
 import type { Gap } from './verdict.ts';
 
 /** Returns the command that accepts each gap that can be accepted. */

@@ -1,8 +1,8 @@
 /** Finds every kind of gap that a set of audit logs can have in one period. */
 
+import { commandName, lastmileLine } from '../../base/command-hint.ts';
+import { isRecord } from '../../base/unknown.ts';
 import { advice, concat, suggest } from '../../common/advice.ts';
-import { commandName, lastmileLine } from '../../common/command-hint.ts';
-import { isRecord } from '../../common/unknown.ts';
 import { type Membership, recordedMembers, wasMemberSince } from '../query/cluster-members.ts';
 import { acceptedGapsOf, logStartOf, startFrom } from '../query/log-start.ts';
 import { areMerged, formerMembersIn, type NamedLog, unqueriedOrigins } from '../query/multi-log.ts';

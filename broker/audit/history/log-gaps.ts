@@ -1,6 +1,6 @@
 /** Turns the start of one log into the gaps that it leaves in a period. */
 
-import { commandName } from '../../common/command-hint.ts';
+import { commandName } from '../../base/command-hint.ts';
 import { coveringGap, EARLIEST } from '../query/accepted-gaps.ts';
 import { isPrunedIn } from '../query/log-start.ts';
 import type { NamedLog } from '../query/multi-log.ts';

@@ -1,7 +1,7 @@
 /** Decides whether a copy of a log has every entry that its broker wrote. */
 
+import { lastmileLine } from '../../base/command-hint.ts';
 import { advice, suggest, type Text } from '../../common/advice.ts';
-import { lastmileLine } from '../../common/command-hint.ts';
 import type { Entry } from '../entry/entry-format.ts';
 import type { NamedLog } from '../query/multi-log.ts';
 import type { FormerLog } from '../query/queries.ts';

@@ -1,6 +1,6 @@
 // Schedules publishing and signing: after new entries, on demand, and again after a failure.
 
-import { messageOf } from '../../common/unknown.ts';
+import { messageOf } from '../../base/unknown.ts';
 import { AuditError } from '../entry/entry.ts';
 import { type Clock, sleep } from '../write/clock.ts';
 import type { Storage } from '../write/storage.ts';

@@ -1,6 +1,6 @@
 /** Publishes durable entries as tiles, entry bundles, a tree head and a checkpoint, and reads those files back. */
 
-import { SerialWork } from '../../common/serial-work.ts';
+import { SerialWork } from '../../base/serial-work.ts';
 import { formatTreeHead, type TreeHead } from '../tlog/checkpoint.ts';
 import { TlogError } from '../tlog/hash.ts';
 import { parseVerifierKey } from '../tlog/note.ts';

@@ -1,6 +1,6 @@
 /** Signs a note with the log's keys and verifies each signature before releasing it. */
 
-import { messageOf } from '../../common/unknown.ts';
+import { messageOf } from '../../base/unknown.ts';
 import { formatNote, parseVerifierKey, verifySignature } from '../tlog/note.ts';
 
 /** A key that signs checkpoints. */

@@ -1,6 +1,6 @@
 /** Manages the archive, which holds pruned entries in sealed segments (docs/reference/audit-formats.md). */
 
-import { SerialWork } from '../../common/serial-work.ts';
+import { SerialWork } from '../../base/serial-work.ts';
 import { bundlePath } from '../publish/pruned-prefix.ts';
 import { TlogError } from '../tlog/hash.ts';
 import { TILE_WIDTH } from '../tlog/tile.ts';

@@ -1,8 +1,8 @@
 /** Archives old entries and audits the move. Hash tiles stay in the log (docs/guides/audit-retention.md). */
 
 import { hash } from 'node:crypto';
-import { SerialWork } from '../../common/serial-work.ts';
-import { messageOf } from '../../common/unknown.ts';
+import { SerialWork } from '../../base/serial-work.ts';
+import { messageOf } from '../../base/unknown.ts';
 import { AuditError, type AuditLog } from '../entry/entry.ts';
 import type { Entry } from '../entry/entry-format.ts';
 import { parseEntry } from '../entry/entry-format.ts';

@@ -2,7 +2,7 @@
 
 import { hash } from 'node:crypto';
 import { statSync } from 'node:fs';
-import { decodeText } from '../../common/text/decode.ts';
+import { decodeText } from '../../base/decode.ts';
 import { readBytesSync } from '../../common/text/read-file.ts';
 import { MAX_WITNESS_POLICY_BYTES, parseWitnessPolicy, type WitnessPolicy } from '../tlog/witness/policy.ts';
 

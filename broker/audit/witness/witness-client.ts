@@ -1,6 +1,6 @@
 /** Submits checkpoints to one witness with `add-checkpoint` (c2sp.org/tlog-witness). */
 
-import { messageOf } from '../../common/unknown.ts';
+import { messageOf } from '../../base/unknown.ts';
 import type { SignedCheckpoint } from '../publish/publisher.ts';
 import { parseCount } from '../tlog/hash.ts';
 import { formatNote, parseNote } from '../tlog/note.ts';

@@ -1,7 +1,7 @@
 /** Submits checkpoints to witnesses, stores those that a quorum cosigns, and halts a log that they reject. */
 
+import { SerialWork } from '../../base/serial-work.ts';
 import type { Alarm } from '../../common/alarms/alarm.ts';
-import { SerialWork } from '../../common/serial-work.ts';
 import type { SignedCheckpoint } from '../publish/publisher.ts';
 import type { Sequencer } from '../sequencer.ts';
 import { equalHashes } from '../tlog/hash.ts';

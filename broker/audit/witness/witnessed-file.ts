@@ -1,6 +1,6 @@
 /** Keeps the latest checkpoint with a quorum of cosignatures, in memory and in the log directory. */
 
-import { SerialWork } from '../../common/serial-work.ts';
+import { SerialWork } from '../../base/serial-work.ts';
 import type { SignedCheckpoint } from '../publish/publisher.ts';
 import type { LogReader } from '../reader/log-reader.ts';
 import { parseTreeHead } from '../tlog/checkpoint.ts';

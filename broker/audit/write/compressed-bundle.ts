@@ -2,7 +2,7 @@
 
 import { promisify } from 'node:util';
 import { constants, type ZstdOptions, zstdCompress, zstdDecompress } from 'node:zlib';
-import { messageOf } from '../../common/unknown.ts';
+import { messageOf } from '../../base/unknown.ts';
 import { type ReadPublished, UnreadableError } from '../tlog/published.ts';
 import { MAX_ENTRY_BYTES, splitBundle, TILE_WIDTH } from '../tlog/tile.ts';
 

@@ -1,6 +1,6 @@
 /** Wraps the file handle operations that the log uses, and converts their errors to `StorageError`. */
 
-import { InputFileError } from '../../common/text/decode.ts';
+import { InputFileError } from '../../base/decode.ts';
 import { StorageError, type StorageReason } from './storage.ts';
 
 export interface Handle {

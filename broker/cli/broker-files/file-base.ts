@@ -4,7 +4,7 @@ import { existsSync } from 'node:fs';
 import { stat } from 'node:fs/promises';
 import { basename, dirname, join, resolve } from 'node:path';
 import { undoesAny } from '../../../policy/diff/undone-changes.ts';
-import type { CommandLine } from '../../common/command-hint.ts';
+import type { CommandLine } from '../../base/command-hint.ts';
 import { CliError, EXIT } from '../../common/errors/cli-error.ts';
 import { replaceFile } from '../../common/fs/replace-file.ts';
 import { readPolicyFile } from '../../server/policy/history.ts';

@@ -5,7 +5,7 @@ import { basename, dirname, join, resolve } from 'node:path';
 import { z } from 'zod';
 import { setYamlValue } from '../../../policy/source/edit.ts';
 import { parseYamlSource } from '../../../policy/source/source.ts';
-import { shellPath, shellWord } from '../../common/command-hint.ts';
+import { shellPath, shellWord } from '../../base/command-hint.ts';
 import { CliError, EXIT } from '../../common/errors/cli-error.ts';
 import { replaceFile } from '../../common/fs/replace-file.ts';
 import { readTextSync } from '../../common/text/read-file.ts';

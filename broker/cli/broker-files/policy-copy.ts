@@ -1,9 +1,9 @@
 /** Keeps the instance's policy file current where the broker cannot: in a read-only directory, or in an overlay. */
 
+import { lastmile } from '../../base/command-hint.ts';
+import { messageOf } from '../../base/unknown.ts';
 import type { ControlClient } from '../../client/control-client.ts';
-import { lastmile } from '../../common/command-hint.ts';
 import { replaceFile } from '../../common/fs/replace-file.ts';
-import { messageOf } from '../../common/unknown.ts';
 import { readPolicyFile } from '../../server/policy/history.ts';
 import type { CliContext } from '../shared/context.ts';
 import { type Deployment, isStoredPolicy } from './deployment.ts';

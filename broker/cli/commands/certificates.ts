@@ -2,8 +2,8 @@
 
 import { X509Certificate } from 'node:crypto';
 import type { Command } from 'commander';
+import { lastmile } from '../../base/command-hint.ts';
 import type { ControlClient } from '../../client/control-client.ts';
-import { lastmile } from '../../common/command-hint.ts';
 import { CliError, EXIT } from '../../common/errors/cli-error.ts';
 import type { IssuedCertificate__Output } from '../../proto/gen/lastmile/v1/IssuedCertificate.ts';
 import type { RevokeCertificatesRequest } from '../../proto/gen/lastmile/v1/RevokeCertificatesRequest.ts';

@@ -1,7 +1,7 @@
 /** Defines `lastmile clock`, which shows the broker's clock and clears its uncertainty. */
 
 import type { Command } from 'commander';
-import { lastmile } from '../../common/command-hint.ts';
+import { lastmile } from '../../base/command-hint.ts';
 import { formatSpan } from '../../common/format-span.ts';
 import type { ClockStatus__Output } from '../../proto/gen/lastmile/v1/ClockStatus.ts';
 import { CONTROL } from '../runner/connections.ts';

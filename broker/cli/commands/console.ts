@@ -1,7 +1,7 @@
 /** Defines `lastmile console`, which serves the read-only web console until it is interrupted. */
 
 import { type Command, InvalidArgumentError } from 'commander';
-import type { CommandOptions } from '../../common/command-hint.ts';
+import type { CommandOptions } from '../../base/command-hint.ts';
 import { CliError, EXIT } from '../../common/errors/cli-error.ts';
 import type { Backend } from '../console/page.ts';
 import { clientOf, withHistory } from '../investigation/query/open-history.ts';

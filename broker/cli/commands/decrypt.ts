@@ -1,11 +1,11 @@
 /** Defines `lastmile decrypt`, which decrypts direct ciphertexts and envelopes of any size. */
 
 import type { Command } from 'commander';
+import { commandName, lastmile } from '../../base/command-hint.ts';
 import type { DecryptInput, LastmileClient } from '../../client/client.ts';
 import type { ByteSource } from '../../client/envelope/byte-source.ts';
 import { AesV3Error, MAX_CIPHERTEXT_BYTES, openCiphertext } from '../../client/envelope/envelope.ts';
 import { EnvelopeError } from '../../client/envelope/frames.ts';
-import { commandName, lastmile } from '../../common/command-hint.ts';
 import { CliError, EXIT } from '../../common/errors/cli-error.ts';
 import { openCiphertextInput } from '../input/binary-input.ts';
 import {

@@ -1,7 +1,7 @@
 /** Defines `lastmile incident report`, which writes the report of an incident. */
 
 import { type Command, InvalidArgumentError } from 'commander';
-import { commandName } from '../../common/command-hint.ts';
+import { commandName } from '../../base/command-hint.ts';
 import { timeOrAgo } from '../input/time.ts';
 import { ALSO, HISTORY } from '../investigation/query/open-history.ts';
 import { gatherReport } from '../reports/gather.ts';

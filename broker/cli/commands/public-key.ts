@@ -2,8 +2,8 @@
 
 import type { Command } from 'commander';
 import { SshReader } from '../../../policy/load/ssh-key.ts';
+import { lastmile } from '../../base/command-hint.ts';
 import type { LastmileClient, PublicKey } from '../../client/client.ts';
-import { lastmile } from '../../common/command-hint.ts';
 import { CliError, EXIT } from '../../common/errors/cli-error.ts';
 import { sshKeyBlob } from '../../proto/ssh-format.ts';
 import { collect, optionalVersion } from '../input/arguments.ts';

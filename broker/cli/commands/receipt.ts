@@ -2,9 +2,9 @@
 
 import type { Command } from 'commander';
 import { leafHash } from '../../audit/tlog/hash.ts';
+import { commandName } from '../../base/command-hint.ts';
 import type { LogPosition } from '../../client/inputs-and-results.ts';
 import { LastmileError } from '../../client/transport/errors.ts';
-import { commandName } from '../../common/command-hint.ts';
 import { CliError, EXIT } from '../../common/errors/cli-error.ts';
 import { count } from '../input/arguments.ts';
 import { writeOutput } from '../input/files.ts';

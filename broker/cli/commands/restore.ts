@@ -2,7 +2,7 @@
 
 import { resolve } from 'node:path';
 import type { Command } from 'commander';
-import { commandName, lastmile } from '../../common/command-hint.ts';
+import { commandName, lastmile } from '../../base/command-hint.ts';
 import { CliError, EXIT } from '../../common/errors/cli-error.ts';
 import type { DiscardReport, RestoreReport } from '../../server/backup/reports.ts';
 import { readVerifierKeys, verifierKeyOptions } from '../input/verifier-key.ts';

@@ -1,9 +1,9 @@
 /** Defines `lastmile sign-certificate`, which issues a certificate under one of the policy's certificate profiles. */
 
 import { type Command, InvalidArgumentError } from 'commander';
+import { decodePem } from '../../base/decode.ts';
 import type { CertificateApplicant } from '../../client/client.ts';
 import { CliError, EXIT } from '../../common/errors/cli-error.ts';
-import { decodePem } from '../../common/text/decode.ts';
 import { repeatable, seconds } from '../input/arguments.ts';
 import { derItems } from '../input/der-items.ts';
 import { readFileBytes } from '../input/files.ts';

@@ -1,8 +1,8 @@
 /** Defines `lastmile sign-jwt`, which signs a set of claims as a JWT. */
 
 import type { Command } from 'commander';
+import { decodeText } from '../../base/decode.ts';
 import { CliError, EXIT } from '../../common/errors/cli-error.ts';
-import { decodeText } from '../../common/text/decode.ts';
 import { seconds } from '../input/arguments.ts';
 import { inputName, openInput, readAtMost } from '../input/files.ts';
 import { ALGORITHM, KEY_VERSION, selectedKey } from '../input/key-options.ts';

@@ -1,8 +1,8 @@
 /** Defines `lastmile unfreeze`, which lifts a freeze. */
 
 import type { Command } from 'commander';
+import { lastmile } from '../../base/command-hint.ts';
 import type { ControlClient } from '../../client/control-client.ts';
-import { lastmile } from '../../common/command-hint.ts';
 import { CliError, EXIT } from '../../common/errors/cli-error.ts';
 import { CUT_OFF } from '../../state/cut-offs.ts';
 import { collect } from '../input/arguments.ts';

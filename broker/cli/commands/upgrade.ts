@@ -3,9 +3,9 @@
 import { access, constants } from 'node:fs/promises';
 import { setTimeout as pause } from 'node:timers/promises';
 import type { Command } from 'commander';
+import { lastmile } from '../../base/command-hint.ts';
 import type { ControlClient } from '../../client/control-client.ts';
 import { isRetryable, LastmileError } from '../../client/transport/errors.ts';
-import { lastmile } from '../../common/command-hint.ts';
 import { CliError, EXIT } from '../../common/errors/cli-error.ts';
 import { withOverrideProof } from '../../common/state-files/override-proof.ts';
 import type { Cause } from '../../proto/causes.ts';

@@ -1,7 +1,7 @@
 /** Defines `lastmile verify`, which verifies a file's signature. */
 
 import type { Command } from 'commander';
-import { commandName } from '../../common/command-hint.ts';
+import { commandName } from '../../base/command-hint.ts';
 import { CliError, EXIT } from '../../common/errors/cli-error.ts';
 import { collect, positiveInteger } from '../input/arguments.ts';
 import { CONTEXT_OPTIONS } from '../input/context-options.ts';

@@ -9,7 +9,7 @@ import { once } from 'node:events';
 import { createServer, type IncomingMessage } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { LRUCache } from 'lru-cache';
-import { lastmile } from '../../common/command-hint.ts';
+import { lastmile } from '../../base/command-hint.ts';
 import { contentSecurityPolicy, renderHtml } from '../document/html.ts';
 import { type Backend, type Page, problem, renderPage, SCRIPT } from './page.ts';
 import { readUpload, UPLOAD_TYPE, type Upload } from './views/upload.ts';

@@ -1,7 +1,7 @@
 /** Builds the most common parts of a document. */
 
+import type { CommandLine } from '../../base/command-hint.ts';
 import { Advice, joinTexts, type Text } from '../../common/advice.ts';
-import type { CommandLine } from '../../common/command-hint.ts';
 import type { Block, Form, Inline, Link, Tone } from './document.ts';
 
 export type Fields = readonly (readonly [name: string, value: Inline])[];

@@ -1,7 +1,7 @@
 /** Defines the content of a console view or a report. Every string is plain text, which the renderers escape. */
 
+import type { CommandLine } from '../../base/command-hint.ts';
 import type { Advice, Text } from '../../common/advice.ts';
-import type { CommandLine } from '../../common/command-hint.ts';
 
 /** Text with a link to a console address, such as `/search?workload=…`. A report shows only the text. */
 export interface Link {

@@ -1,8 +1,8 @@
 import { execFileSync } from 'node:child_process';
 import * as fc from 'fast-check';
 import { expect, it } from 'vitest';
+import { lastmileLine } from '../../base/command-hint.ts';
 import { commandStep } from '../../common/advice.ts';
-import { lastmileLine } from '../../common/command-hint.ts';
 import { CliError, EXIT } from '../../common/errors/cli-error.ts';
 import { failureReportOf, formatReport } from '../shared/failure.ts';
 import { screenText } from '../shared/screen.ts';

@@ -1,8 +1,8 @@
 /** Renders a document as one self-contained HTML page, for a report or for the console. */
 
 import { createHash } from 'node:crypto';
+import { type CommandOptions, withOptions } from '../../base/command-hint.ts';
 import { Advice, distinctTexts, type Text, visibleCommand } from '../../common/advice.ts';
-import { type CommandOptions, withOptions } from '../../common/command-hint.ts';
 import { qualifyAbsences } from './absences.ts';
 import { isShownAsCode, plainText } from './builders.ts';
 import { timelineChart } from './chart.ts';

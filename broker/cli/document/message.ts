@@ -1,7 +1,7 @@
 /** Turns a message that was worded for a terminal into a page's text, with code in place of its backticks. */
 
+import type { CommandLine } from '../../base/command-hint.ts';
 import { Advice, suggest, type Text } from '../../common/advice.ts';
-import type { CommandLine } from '../../common/command-hint.ts';
 import { code } from './builders.ts';
 import type { Inline } from './document.ts';
 

@@ -1,9 +1,9 @@
 /** Reads the inputs that must be bytes: signatures, MACs, digests, ciphertexts and wrapped keys. Text is decoded or refused. */
 
 import { isUtf8 } from 'node:buffer';
+import { decodeText, encodingOf, InputFileError } from '../../base/decode.ts';
 import { ByteSource } from '../../client/envelope/byte-source.ts';
 import { CliError, EXIT } from '../../common/errors/cli-error.ts';
-import { decodeText, encodingOf, InputFileError } from '../../common/text/decode.ts';
 import { fromHexOrBase64, isSurelyText } from '../../common/text/encoded-bytes.ts';
 import type { CliContext } from '../shared/context.ts';
 import { inputName, openInput, readFileBytes } from './files.ts';

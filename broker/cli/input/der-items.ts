@@ -1,6 +1,6 @@
 /** Splits a file of certificates, CRLs or requests into its DER items, whether the file is PEM or DER. */
 
-import { decodePem, InputFileError } from '../../common/text/decode.ts';
+import { decodePem, InputFileError } from '../../base/decode.ts';
 import { derElement } from '../../common/text/der.ts';
 import { pastedPemBlocks } from '../../common/text/pem.ts';
 

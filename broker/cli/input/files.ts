@@ -3,6 +3,7 @@
 import { type BigIntStats, constants, fstatSync, rmSync, type Stats, statSync, writeFileSync } from 'node:fs';
 import { chmod, type FileHandle, open, realpath, rename, stat } from 'node:fs/promises';
 import { dirname, resolve } from 'node:path';
+import { decodePem, decodeText, InputFileError } from '../../base/decode.ts';
 import { ByteSource } from '../../client/envelope/byte-source.ts';
 import { freeFrame } from '../../client/envelope/frames.ts';
 import { descriptorChunks, fileChunks, inputChunks } from '../../client/envelope/reused-chunks.ts';
@@ -11,7 +12,6 @@ import { shareIfNeeded } from '../../common/fs/broker-files.ts';
 import { groupCommit } from '../../common/fs/group-commit.ts';
 import { syncDirectory } from '../../common/fs/replace-file.ts';
 import { UnfinishedFiles, uninterrupted } from '../../common/fs/unfinished-files.ts';
-import { decodePem, decodeText, InputFileError } from '../../common/text/decode.ts';
 import { readBytes, readBytesSync } from '../../common/text/read-file.ts';
 import type { CliContext } from '../shared/context.ts';
 import { printable, write } from '../shared/output.ts';

@@ -1,8 +1,8 @@
 /** Reads lists of values in the forms that people type and tools export: lines, CSV, JSON and JSON Lines. */
 
 import { CsvError, parse as parseCsv } from 'csv-parse/sync';
+import { jsonMistake } from '../../base/pasted.ts';
 import { CliError, EXIT } from '../../common/errors/cli-error.ts';
-import { jsonMistake } from '../../common/text/pasted.ts';
 import type { FlagsOf } from '../shared/options.ts';
 
 export type ListFlags = FlagsOf<typeof LIST_OPTIONS>;

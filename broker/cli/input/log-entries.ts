@@ -16,11 +16,11 @@ import {
 import { splitBundle, TILE_WIDTH } from '../../audit/tlog/tile.ts';
 import { readDecompressed } from '../../audit/write/compressed-bundle.ts';
 import { readLogFile } from '../../audit/write/file-storage.ts';
+import { InputFileError } from '../../base/decode.ts';
 import type { ControlClient } from '../../client/control-client.ts';
 import { LastmileError } from '../../client/transport/errors.ts';
 import { CliError, EXIT } from '../../common/errors/cli-error.ts';
 import { isFileMissing } from '../../common/fs/replace-file.ts';
-import { InputFileError } from '../../common/text/decode.ts';
 import type { CliContext } from '../shared/context.ts';
 import { positionText } from '../shared/progress.ts';
 import { isLogKeyFailure } from './verifier-key.ts';

@@ -16,7 +16,7 @@ import {
   PolicyError,
   type SourceIssue,
 } from '../../../policy/source/source-issue.ts';
-import { lastmile } from '../../common/command-hint.ts';
+import { lastmile } from '../../base/command-hint.ts';
 import { CliError, EXIT } from '../../common/errors/cli-error.ts';
 import type { CliContext } from '../shared/context.ts';
 import { readFileBytes } from './files.ts';

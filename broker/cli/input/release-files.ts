@@ -4,8 +4,8 @@ import { createCipheriv, createHash, type Hash, randomBytes } from 'node:crypto'
 import { existsSync } from 'node:fs';
 import { dirname, isAbsolute, join, relative, resolve } from 'node:path';
 import { ManifestError, parseManifest } from '../../approvals/request/manifest.ts';
+import { decodeText } from '../../base/decode.ts';
 import { CliError, EXIT } from '../../common/errors/cli-error.ts';
-import { decodeText } from '../../common/text/decode.ts';
 import type { CliContext } from '../shared/context.ts';
 import { type ListedFile, parseChecksumList } from './checksum-list.ts';
 import { inputName, readInput } from './files.ts';

@@ -2,9 +2,9 @@
 
 import { TlogError } from '../../audit/tlog/hash.ts';
 import { parseVerifierKey } from '../../audit/tlog/note.ts';
+import { lastmile } from '../../base/command-hint.ts';
 import type { ControlClient } from '../../client/control-client.ts';
 import { LastmileError } from '../../client/transport/errors.ts';
-import { lastmile } from '../../common/command-hint.ts';
 import { CliError, EXIT } from '../../common/errors/cli-error.ts';
 import type { GetCheckpointResponse__Output } from '../../proto/gen/lastmile/v1/GetCheckpointResponse.ts';
 import type { CliContext } from '../shared/context.ts';

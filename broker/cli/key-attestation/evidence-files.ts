@@ -1,8 +1,8 @@
 /** Recognises what each evidence or root file holds. */
 
 import { hash } from 'node:crypto';
+import { InputFileError } from '../../base/decode.ts';
 import type { CliError } from '../../common/errors/cli-error.ts';
-import { InputFileError } from '../../common/text/decode.ts';
 import { derItems } from '../input/der-items.ts';
 import { archivedFiles, EVIDENCE_NAME, isArchive } from './archive.ts';
 import { type EvidenceFile, MAX_EVIDENCE_BYTES } from './attestation.ts';

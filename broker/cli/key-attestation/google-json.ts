@@ -1,8 +1,8 @@
 /** Reads Cloud KMS's KeyOperationAttestation as JSON, alone or in the `attestation` field of a key version. */
 
-import { decodeText, InputFileError } from '../../common/text/decode.ts';
-import { withJsonMistake } from '../../common/text/pasted.ts';
-import { isRecord } from '../../common/unknown.ts';
+import { decodeText, InputFileError } from '../../base/decode.ts';
+import { withJsonMistake } from '../../base/pasted.ts';
+import { isRecord } from '../../base/unknown.ts';
 import { MalformedError } from './der-values.ts';
 import { unusable } from './refusals.ts';
 

@@ -2,10 +2,10 @@
 
 import { citedApproval } from '../../approvals/audit/used-approval.ts';
 import { parseTlogProof } from '../../audit/tlog/tlog-proof.ts';
+import { lastmile } from '../../base/command-hint.ts';
 import type { LastmileClient, Signed } from '../../client/client.ts';
 import type { LogPosition } from '../../client/inputs-and-results.ts';
 import { LastmileError } from '../../client/transport/errors.ts';
-import { lastmile } from '../../common/command-hint.ts';
 import { CliError, EXIT } from '../../common/errors/cli-error.ts';
 import type { GetReceiptResponse__Output } from '../../proto/gen/lastmile/v1/GetReceiptResponse.ts';
 import { writeOutput } from '../input/files.ts';

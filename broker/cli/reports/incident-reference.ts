@@ -3,7 +3,7 @@
 import { History } from '../../audit/history/history.ts';
 import { messagesOf } from '../../audit/history/verdict.ts';
 import type { Filter } from '../../audit/query/filter.ts';
-import { lastmile } from '../../common/command-hint.ts';
+import { lastmile } from '../../base/command-hint.ts';
 import { CliError, EXIT } from '../../common/errors/cli-error.ts';
 import { checkSources } from '../../incident/impact/sources.ts';
 import { type EmergencyUse, emergencyUsesOf } from './emergency-uses.ts';

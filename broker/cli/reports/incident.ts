@@ -3,6 +3,7 @@
 import { describedGap, gapText } from '../../audit/history/gap-advice.ts';
 import { History } from '../../audit/history/history.ts';
 import { distinctGaps, unreadGaps, verdictOf } from '../../audit/history/verdict.ts';
+import { lastmileLine } from '../../base/command-hint.ts';
 import {
   advice,
   commandStep,
@@ -12,7 +13,6 @@ import {
   suggest,
   type Text,
 } from '../../common/advice.ts';
-import { lastmileLine } from '../../common/command-hint.ts';
 import { findingIdIn } from '../../incident/findings/finding-id.ts';
 import { type Assessment, mergeFacts } from '../../incident/impact/assessment.ts';
 import { KEY_FREEZE } from '../../incident/impact/freezes.ts';

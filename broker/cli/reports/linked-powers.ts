@@ -1,8 +1,8 @@
 /** Says which powers of a person an answer about one of their SPIFFE IDs leaves out. */
 
 import type { powersBeyond } from '../../../policy/review/person-access.ts';
+import { lastmileLine } from '../../base/command-hint.ts';
 import { advice, suggest, type Text } from '../../common/advice.ts';
-import { lastmileLine } from '../../common/command-hint.ts';
 import { paragraph } from '../shared/layout.ts';
 import { someOf } from '../shared/screen.ts';
 

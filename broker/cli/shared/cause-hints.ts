@@ -1,6 +1,6 @@
 /** The next step for each cause of an error. */
 
-import { commandName, lastmile } from '../../common/command-hint.ts';
+import { commandName, lastmile } from '../../base/command-hint.ts';
 import type { Cause } from '../../proto/causes.ts';
 
 const STATUS = lastmile`status`;

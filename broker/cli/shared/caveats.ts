@@ -1,7 +1,7 @@
 /** Decides which commands are incomplete if their broker says that its replicated state may be. */
 
 import type { Command } from 'commander';
-import { lastmile } from '../../common/command-hint.ts';
+import { lastmile } from '../../base/command-hint.ts';
 import { CliError, EXIT } from '../../common/errors/cli-error.ts';
 
 /** Their result is the replicated state. Other commands only consult it, and so only warn. */

@@ -5,7 +5,7 @@ import { parseVerifierKey } from '../../audit/tlog/note.ts';
 import { parseTlogProof, verifyTlogProofOfLeaf } from '../../audit/tlog/tlog-proof.ts';
 import type { WitnessPolicy } from '../../audit/tlog/witness/policy.ts';
 import { checkWitnesses, describeQuorumResult, type QuorumResult } from '../../audit/tlog/witness/quorum.ts';
-import { lastmile } from '../../common/command-hint.ts';
+import { lastmile } from '../../base/command-hint.ts';
 import { CliError, EXIT } from '../../common/errors/cli-error.ts';
 
 /** Call `checkReceipt` first. @throws CliError with exit code 4 if the witness quorum is not met */

@@ -1,6 +1,6 @@
 /** Reports which brokers in a cluster have confirmed a command's changes. */
 
-import { lastmile } from '../../common/command-hint.ts';
+import { lastmile } from '../../base/command-hint.ts';
 import { CliError, EXIT } from '../../common/errors/cli-error.ts';
 import type { Confirmation__Output } from '../../proto/gen/lastmile/v1/Confirmation.ts';
 import type { UnconfirmedBroker__Output } from '../../proto/gen/lastmile/v1/UnconfirmedBroker.ts';

@@ -1,7 +1,7 @@
 /** Recognises a denial, and builds the `policy explain` command for it. */
 
+import { lastmileLine } from '../../base/command-hint.ts';
 import type { LastmileError } from '../../client/transport/errors.ts';
-import { lastmileLine } from '../../common/command-hint.ts';
 
 export function isDenial(error: unknown): error is Error {
   return error instanceof Error && 'reason' in error && error.reason === 'POLICY_DENIED';

@@ -1,10 +1,10 @@
 /** Converts an error into a failed command's exit code, message and hint. */
 
+import { commandName, lastmile } from '../../base/command-hint.ts';
+import { InputFileError } from '../../base/decode.ts';
 import { LastmileError, type LastmileReason } from '../../client/transport/errors.ts';
-import { commandName, lastmile } from '../../common/command-hint.ts';
 import { CliError, EXIT, type ExitCode } from '../../common/errors/cli-error.ts';
 import { formatWait } from '../../common/format-span.ts';
-import { InputFileError } from '../../common/text/decode.ts';
 import { causeOf } from '../../proto/causes.ts';
 import { CAUSE_HINTS } from './cause-hints.ts';
 import { type CliCallerType, callerTypeOf } from './connection.ts';

@@ -1,6 +1,6 @@
 /** Warns about the ways in which an imported key is less protected than one that the broker created. */
 
-import { commandName } from '../../common/command-hint.ts';
+import { commandName } from '../../base/command-hint.ts';
 import type { KeyVersion__Output } from '../../proto/gen/lastmile/v1/KeyVersion.ts';
 import type { CliContext } from './context.ts';
 import { printable, write } from './output.ts';

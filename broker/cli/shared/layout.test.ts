@@ -1,7 +1,7 @@
 import { execFileSync } from 'node:child_process';
 import { expect, it } from 'vitest';
+import { lastmileLine } from '../../base/command-hint.ts';
 import { advice, commandStep, suggest } from '../../common/advice.ts';
-import { lastmileLine } from '../../common/command-hint.ts';
 import { fittedTable, list, paragraph } from './layout.ts';
 
 const widest = (text) => Math.max(...text.split('\n').map(({ length }) => length));

@@ -1,5 +1,6 @@
 /** Lays out paragraphs, fields, tables and commands in 100 columns or a narrower terminal, without dropping any text. */
 
+import { type CommandLine, shellWord } from '../../base/command-hint.ts';
 import {
   advice,
   asCommandStep,
@@ -9,7 +10,6 @@ import {
   type Text,
   visibleCommand,
 } from '../../common/advice.ts';
-import { type CommandLine, shellWord } from '../../common/command-hint.ts';
 import { fields, printable, table } from './output.ts';
 import { fittedLines, pack, widthOf } from './table-layout.ts';
 import { terminalSize } from './terminal-size.ts';

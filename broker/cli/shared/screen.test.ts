@@ -1,6 +1,6 @@
 import { expect, it } from 'vitest';
+import { lastmileLine } from '../../base/command-hint.ts';
 import { advice, suggest } from '../../common/advice.ts';
-import { lastmileLine } from '../../common/command-hint.ts';
 import { screenText, someOf, tally } from './screen.ts';
 
 const many = (name) => Array.from({ length: 3000 }, (_, i) => `${name}-${i}`);

@@ -1,6 +1,6 @@
 /** Describes a policy file that a recovery has found to be superseded. */
 
-import { lastmile } from '../../common/command-hint.ts';
+import { lastmile } from '../../base/command-hint.ts';
 
 /** Returns a row for `fields`, which is empty unless the file is superseded. */
 export function supersededFileField(hash: string | undefined): readonly [string, string] {

@@ -1,7 +1,7 @@
 /** Words the steps after the theft of an encryption key's version. `keys/exposed-versions.ts` explains why they are needed. */
 
+import { lastmileLine } from '../../base/command-hint.ts';
 import { commandStep, type Text } from '../../common/advice.ts';
-import { lastmileLine } from '../../common/command-hint.ts';
 import type { TheftRecovery__Output as Recovery } from '../../proto/gen/lastmile/v1/TheftRecovery.ts';
 import { list, paragraph } from './layout.ts';
 

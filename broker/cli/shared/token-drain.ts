@@ -1,8 +1,8 @@
 /** Reports what a drain costs, has the user confirm it, and waits for a drained token's last operations. */
 
 import { setTimeout as pause } from 'node:timers/promises';
+import { lastmile } from '../../base/command-hint.ts';
 import type { ControlClient } from '../../client/control-client.ts';
-import { lastmile } from '../../common/command-hint.ts';
 import { CliError, EXIT } from '../../common/errors/cli-error.ts';
 import type { TokenStatus__Output } from '../../proto/gen/lastmile/v1/TokenStatus.ts';
 import { confirm } from './confirm.ts';

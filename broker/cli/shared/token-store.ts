@@ -5,7 +5,7 @@ import { join } from 'node:path';
 import type { ChildUser } from '../../../hsm-adapters/processes/child-side.ts';
 import { roleUsers } from '../../../hsm-adapters/processes/isolation.ts';
 import { hasAccess, READ, WRITE } from '../../../hsm-adapters/supervisor/token-files.ts';
-import { shellPath } from '../../common/command-hint.ts';
+import { shellPath } from '../../base/command-hint.ts';
 import {
   orUndefined,
   settingsOf,

@@ -2,9 +2,9 @@
 
 import { setTimeout as sleep } from 'node:timers/promises';
 import { describeBranches } from '../../../policy/rule/describe-quorum.ts';
+import { lastmileLine } from '../../base/command-hint.ts';
 import type { ControlClient } from '../../client/control-client.ts';
 import { LastmileError } from '../../client/transport/errors.ts';
-import { lastmileLine } from '../../common/command-hint.ts';
 import type { Approval__Output } from '../../proto/gen/lastmile/v1/Approval.ts';
 import type { CliContext } from './context.ts';
 import { fields, printable, write } from './output.ts';

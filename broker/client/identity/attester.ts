@@ -1,6 +1,6 @@
 /** Maintains one credential: attests before the first call, renews in the background, and reattests on rejection. */
 
-import { UNIT_MS } from '../../common/text/duration-units.ts';
+import { UNIT_MS } from '../../base/duration-units.ts';
 import type { Channel } from '../transport/channel.ts';
 import { type Connection, clientClosed, type Route, type Routes } from '../transport/connection.ts';
 import { LastmileError, Retryable } from '../transport/errors.ts';

@@ -1,7 +1,7 @@
 /** Finds and derives a TPM's endorsement keys (TCG EK Credential Profile). */
 
 import { X509Certificate } from 'node:crypto';
-import { decodePem } from '../../common/text/decode.ts';
+import { decodePem } from '../../base/decode.ts';
 import { readBytes } from '../../common/text/read-file.ts';
 import { isPemText, shownPath } from '../../common/text/secret-path.ts';
 import type { Tools } from './tpm2-tools.ts';

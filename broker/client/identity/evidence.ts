@@ -1,8 +1,8 @@
 /** Fetches the JWTs that a workload presents as evidence. Error messages never quote a JWT. */
 
 import { text as textOf } from 'node:stream/consumers';
+import { decodeText } from '../../base/decode.ts';
 import { send } from '../../common/http/send.ts';
-import { decodeText } from '../../common/text/decode.ts';
 import { readSecretFile, shownName, shownPath } from '../../common/text/secret-path.ts';
 import { LastmileError, Retryable } from '../transport/errors.ts';
 import type { EvidenceSource, IdentityOptions, ShownEvidence } from '../transport/identity-options.ts';

@@ -1,6 +1,6 @@
 /** Reads files of signed statements, and selects those that each request needs. */
 
-import { SerialWork } from '../../common/serial-work.ts';
+import { SerialWork } from '../../base/serial-work.ts';
 import { readText } from '../../common/text/read-file.ts';
 import {
   fitsOneCredential,

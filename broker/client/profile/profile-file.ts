@@ -2,7 +2,7 @@
 
 import { readdirSync } from 'node:fs';
 import { join } from 'node:path';
-import { InputFileError } from '../../common/text/decode.ts';
+import { InputFileError } from '../../base/decode.ts';
 import { isDenied, readTextSync } from '../../common/text/read-file.ts';
 import {
   looksLikeName,

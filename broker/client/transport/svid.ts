@@ -2,7 +2,7 @@
 
 import { createHash, createPrivateKey, type KeyObject, X509Certificate } from 'node:crypto';
 import { createSecureContext, type SecureContext } from 'node:tls';
-import { InputFileError } from '../../common/text/decode.ts';
+import { InputFileError } from '../../base/decode.ts';
 import { readPemSource, shownPath } from '../../common/text/secret-path.ts';
 import type { Cause } from '../../proto/causes.ts';
 import { LastmileError } from './errors.ts';

@@ -1,8 +1,8 @@
 /** Defines the record from which `status`, the metrics, the console and the posture report derive every alarm. */
 
+import type { Remedy } from '../../base/remedy.ts';
 import { SEVERITIES, type Severity } from './kinds/kind.ts';
 import { ALARM_KINDS, type AlarmId } from './kinds/table.ts';
-import type { Remedy } from './remedy.ts';
 import { stepText } from './remedy-text.ts';
 
 export interface Alarm {

@@ -5,11 +5,12 @@ import { existsSync, type Stats, statSync } from 'node:fs';
 import { dirname, join, resolve } from 'node:path';
 import type { PinReference, TokenConfig } from '../../../hsm-adapters/adapter.ts';
 import type { YamlPath } from '../../../policy/source/source.ts';
-import { shellPath } from '../command-hint.ts';
+import { shellPath } from '../../base/command-hint.ts';
+import { InputFileError } from '../../base/decode.ts';
+import { messageOf } from '../../base/unknown.ts';
 import { deniedMessage, problemOf } from '../fs/file-content.ts';
 import { resolvePathStepsSync } from '../fs/path-resolution.ts';
 import type { Owner } from '../fs/replace-file.ts';
-import { InputFileError } from '../text/decode.ts';
 import { pemCertificates, unusedSuffix } from '../text/pem.ts';
 import { isDenied, readPemFileSync } from '../text/read-file.ts';
 import {
@@ -20,7 +21,6 @@ import {
   NAMES_NO_FILE,
   NOT_SHOWN,
 } from '../text/secret-path.ts';
-import { messageOf } from '../unknown.ts';
 import { type ConfiguredPath, type ConfiguredPathKind, credentialFile } from './paths.ts';
 
 /** Name of the marker file that `lastmile init` writes next to development material. */

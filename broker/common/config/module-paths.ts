@@ -6,7 +6,7 @@ import type { ChildUser } from '../../../hsm-adapters/processes/child-side.ts';
 import { findProfile } from '../../../hsm-adapters/profiles/profiles.ts';
 import { suggestProfile } from '../../../hsm-adapters/profiles/suggest.ts';
 import { hasAccess, type TokenLocation, WRITE } from '../../../hsm-adapters/supervisor/token-files.ts';
-import { decodeLossily } from '../text/decode.ts';
+import { decodeLossily } from '../../base/decode.ts';
 import { readBytesSync } from '../text/read-file.ts';
 
 type Token = Omit<TokenLocation, 'directory'> & { readonly directory?: string | undefined };

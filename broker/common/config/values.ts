@@ -4,7 +4,7 @@ import { isIP } from 'node:net';
 import { z } from 'zod';
 import { joinHostPort } from '../../../policy/names/peer-address.ts';
 import { REGION, REGION_RULE } from '../../../policy/names/region.ts';
-import { UNIT_MS } from '../text/duration-units.ts';
+import { UNIT_MS } from '../../base/duration-units.ts';
 
 const BYTES = { B: 1, KiB: 1024, MiB: 1024 ** 2, GiB: 1024 ** 3 } as const;
 

@@ -3,8 +3,8 @@
 import { createHash } from 'node:crypto';
 import { constants, statSync } from 'node:fs';
 import { open } from 'node:fs/promises';
-import { lastmile } from '../command-hint.ts';
-import { InputFileError } from '../text/decode.ts';
+import { lastmile } from '../../base/command-hint.ts';
+import { InputFileError } from '../../base/decode.ts';
 import { readOpenFile } from '../text/read-file.ts';
 
 export interface FileContent {

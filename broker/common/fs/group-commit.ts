@@ -1,6 +1,6 @@
 /** Implements group commit: concurrent callers share one durable write. */
 
-import { SerialWork } from '../serial-work.ts';
+import { SerialWork } from '../../base/serial-work.ts';
 
 /**
  * A batch holds the items from one event loop turn, or those that arrived during the previous write. `write` must

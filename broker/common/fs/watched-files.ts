@@ -2,7 +2,7 @@
 
 import { type FSWatcher, watch } from 'node:fs';
 import { stat } from 'node:fs/promises';
-import { SerialWork } from '../serial-work.ts';
+import { SerialWork } from '../../base/serial-work.ts';
 import { type FileContent, readContent } from './file-content.ts';
 import { resolvePathSteps } from './path-resolution.ts';
 

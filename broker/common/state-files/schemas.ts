@@ -1,9 +1,9 @@
 /** Defines the content of the state directory's JSON files. Each schema accepts what any release has written. */
 
 import { z } from 'zod';
+import type { Remedy } from '../../base/remedy.ts';
 import { type Alarm, alarm } from '../alarms/alarm.ts';
 import { ALARM_KINDS, type AlarmId } from '../alarms/kinds/table.ts';
-import type { Remedy } from '../alarms/remedy.ts';
 import { LOG_MARK } from '../log-mark.ts';
 
 const STEPS = z.array(z.record(z.string(), z.union([z.string(), z.number()]))).min(1);

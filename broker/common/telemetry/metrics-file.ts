@@ -1,9 +1,9 @@
 /** Writes the metrics atomically to a file, for the node exporter's textfile collector. */
 
 import { lstat } from 'node:fs/promises';
+import { SerialWork } from '../../base/serial-work.ts';
 import { readContent } from '../fs/file-content.ts';
 import { isFileMissing, replaceFile } from '../fs/replace-file.ts';
-import { SerialWork } from '../serial-work.ts';
 import type { Metrics } from './metrics.ts';
 
 const MAX_METRICS_BYTES = 16 * 1024 * 1024;

@@ -1,6 +1,6 @@
 /** Finds the names that a mistyped one most likely stands for. */
 
-import { editDistance } from './edit-distance.ts';
+import { editDistance } from '../../base/edit-distance.ts';
 
 /** Returns up to `most` names, nearest first. Only the last segment of `written` sets the tolerance. */
 export function nearestNames(written: string, names: Iterable<string>, most = 3): string[] {

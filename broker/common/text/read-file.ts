@@ -2,7 +2,7 @@
 
 import { accessSync, closeSync, constants, fstatSync, openSync, readSync } from 'node:fs';
 import { type FileHandle, open } from 'node:fs/promises';
-import { decodePem, decodeText, InputFileError } from './decode.ts';
+import { decodePem, decodeText, InputFileError } from '../../base/decode.ts';
 
 /** For certificates, keys, tokens, passwords and other small files that have no limit of their own. */
 const MAX_SMALL_FILE_BYTES = 1 << 20;

@@ -1,7 +1,7 @@
 /** Streams the lines of a text that is too large to read whole. */
 
 import { createReadStream } from 'node:fs';
-import { decodeStream, InputFileError } from './decode.ts';
+import { decodeStream, InputFileError } from '../../base/decode.ts';
 
 /**
  * Reads a log whose lines the caller verifies. A crash can leave NULs or half a character in it, which must not hide the

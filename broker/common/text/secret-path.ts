@@ -6,8 +6,8 @@
 
 import { existsSync } from 'node:fs';
 import { isAbsolute, resolve } from 'node:path';
-import { decodePem, InputFileError } from './decode.ts';
-import { withJsonMistake } from './pasted.ts';
+import { decodePem, InputFileError } from '../../base/decode.ts';
+import { withJsonMistake } from '../../base/pasted.ts';
 import { readPemFile, readPemFileSync, readText, readTextSync } from './read-file.ts';
 
 export const NOT_SHOWN = '<not shown: it may be a secret>';

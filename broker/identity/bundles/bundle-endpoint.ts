@@ -3,10 +3,10 @@
 import { existsSync } from 'node:fs';
 import { mkdir, readFile } from 'node:fs/promises';
 import { dirname } from 'node:path';
+import { decodeText } from '../../base/decode.ts';
 import { backoffMs } from '../../common/backoff.ts';
 import { replaceFile } from '../../common/fs/replace-file.ts';
 import type { Egress } from '../../common/http/proxy.ts';
-import { decodeText } from '../../common/text/decode.ts';
 import {
   authoritiesOf,
   type BundleSummary,

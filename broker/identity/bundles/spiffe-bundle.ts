@@ -1,8 +1,8 @@
 /** Parses a trust bundle from PEM certificates or a JWK Set (SPIFFE_Trust_Domain_and_Bundle.md, section 4). */
 
 import { createPublicKey } from 'node:crypto';
-import { withJsonMistake } from '../../common/text/pasted.ts';
-import { isRecord } from '../../common/unknown.ts';
+import { withJsonMistake } from '../../base/pasted.ts';
+import { isRecord } from '../../base/unknown.ts';
 import { IdentityError } from '../identity.ts';
 import { describeSkipped, readKey, withoutEmptyMembers } from '../jwt/jwks.ts';
 import { type TrustBundle, trustBundleFromPem, trustBundleOf } from '../x509/trust-bundle.ts';

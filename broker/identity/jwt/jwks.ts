@@ -2,7 +2,7 @@
 
 import { createPublicKey, type KeyObject, type webcrypto } from 'node:crypto';
 import { rsaProblem } from '../../../policy/names/rsa-limits.ts';
-import { decodeText } from '../../common/text/decode.ts';
+import { decodeText } from '../../base/decode.ts';
 import { isJsonObject, type JsonObject, parseStrictJson } from './strict-json.ts';
 
 export interface IssuerKey {

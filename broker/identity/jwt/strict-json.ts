@@ -1,7 +1,7 @@
 /** Parses JSON strictly, rejecting input that different parsers could interpret differently. */
 
+import { jsonMistake } from '../../base/pasted.ts';
 import { Failure } from '../../common/errors/failure.ts';
-import { jsonMistake } from '../../common/text/pasted.ts';
 
 export type JsonValue = string | number | boolean | null | readonly JsonValue[] | JsonObject;
 export interface JsonObject {

@@ -1,8 +1,8 @@
 /** Reads `lastmile-proof`, a DPoP proof (RFC 9449, section 4.2). No JSON is parsed before the signature has been verified. */
 
 import type { KeyObject } from 'node:crypto';
+import { isRecord } from '../../base/unknown.ts';
 import { Failure } from '../../common/errors/failure.ts';
-import { isRecord } from '../../common/unknown.ts';
 import { algorithmOfKey, verifyWithKey } from '../../proto/key-signature.ts';
 import { PROOF_TYPE } from '../../proto/proof-format.ts';
 

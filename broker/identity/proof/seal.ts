@@ -2,7 +2,7 @@
 
 import { createPublicKey, type KeyObject } from 'node:crypto';
 import { CompactEncrypt } from 'jose/jwe/compact/encrypt';
-import { isRecord } from '../../common/unknown.ts';
+import { isRecord } from '../../base/unknown.ts';
 import { invalid } from './read-proof.ts';
 
 const KEY_REQUIREMENT = 'must have a public P-256 key, as a JWK, in `seal`';

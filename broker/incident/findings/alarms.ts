@@ -1,8 +1,8 @@
 /** Builds the alarms about findings and their detector. They name no workload or key, because role scopes hide those. */
 
+import { lastmileLine } from '../../base/command-hint.ts';
+import type { Step } from '../../base/remedy.ts';
 import { type Alarm, alarm } from '../../common/alarms/alarm.ts';
-import type { Step } from '../../common/alarms/remedy.ts';
-import { lastmileLine } from '../../common/command-hint.ts';
 import { COPIED_CREDENTIAL } from '../anomaly/signals.ts';
 import type { AnomalyDetectionConfig } from './config.ts';
 import { formatFindingId } from './finding-id.ts';

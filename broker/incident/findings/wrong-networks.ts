@@ -2,10 +2,10 @@
 
 import { hostOfPeer } from '../../../policy/names/peer-address.ts';
 import type { AuditLog } from '../../audit/entry/entry.ts';
-import { lastmile } from '../../common/command-hint.ts';
-import { SerialWork } from '../../common/serial-work.ts';
+import { lastmile } from '../../base/command-hint.ts';
+import { SerialWork } from '../../base/serial-work.ts';
+import { messageOf } from '../../base/unknown.ts';
 import type { Log } from '../../common/telemetry/log.ts';
-import { messageOf } from '../../common/unknown.ts';
 import type { Caller } from '../../identity/caller.ts';
 import { callerFields } from '../../identity/caller-facts.ts';
 import { networkOf } from '../anomaly/network.ts';

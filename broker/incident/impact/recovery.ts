@@ -3,8 +3,8 @@
 import type { Entry } from '../../audit/entry/entry-format.ts';
 import { verdictOf } from '../../audit/history/verdict.ts';
 import type { Filter } from '../../audit/query/filter.ts';
+import { lastmileLine } from '../../base/command-hint.ts';
 import { advice, suggest } from '../../common/advice.ts';
-import { lastmileLine } from '../../common/command-hint.ts';
 import { severityOf } from '../anomaly/severity.ts';
 import { findingIdIn } from '../findings/finding-id.ts';
 import { ACKNOWLEDGE, acknowledgedIn } from '../findings/records.ts';

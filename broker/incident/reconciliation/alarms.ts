@@ -6,9 +6,9 @@ import {
   describeUnobserved,
   WORKER_FAULTS,
 } from '../../audit/tlog/reconciled/record.ts';
+import { lastmileLine } from '../../base/command-hint.ts';
+import type { Remedy, Step } from '../../base/remedy.ts';
 import { type Alarm, alarm } from '../../common/alarms/alarm.ts';
-import type { Remedy, Step } from '../../common/alarms/remedy.ts';
-import { lastmileLine } from '../../common/command-hint.ts';
 import type { Reconciler } from './reconciler.ts';
 import type { Finding } from './records.ts';
 import type { TokenAccount } from './token-account.ts';

@@ -4,7 +4,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import type { UseMeter } from '../../../hsm-adapters/supervisor/use-meter.ts';
 import type { EntryDraft } from '../../audit/entry/entry.ts';
 import type { Sequencer } from '../../audit/sequencer.ts';
-import { SerialWork } from '../../common/serial-work.ts';
+import { SerialWork } from '../../base/serial-work.ts';
 import type { Log } from '../../common/telemetry/log.ts';
 import type { KeyCatalog } from '../../keys/key-catalog.ts';
 import { isDestroyedOrDestroying } from '../../keys/key-state.ts';

@@ -3,8 +3,8 @@
 import type { CounterSource } from '../../../hsm-adapters/protocol/worker-frames.ts';
 import { Tally, type TokenMeter } from '../../../hsm-adapters/supervisor/use-meter.ts';
 import type { FindingKind } from '../../audit/tlog/reconciled/record.ts';
+import { messageOf } from '../../base/unknown.ts';
 import { optionalCode } from '../../common/optional-code.ts';
-import { messageOf } from '../../common/unknown.ts';
 import { everyObject, type KeyCatalog, type KeyVersion } from '../../keys/key-catalog.ts';
 import { isDestroyedOrDestroying } from '../../keys/key-state.ts';
 import { CollectorWatch } from './collector-watch.ts';

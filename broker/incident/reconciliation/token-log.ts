@@ -2,7 +2,7 @@
 
 import { hash } from 'node:crypto';
 import { constants, type FileHandle, open } from 'node:fs/promises';
-import { type Encoding, encodingOf, MARK_BYTES } from '../../common/text/decode.ts';
+import { type Encoding, encodingOf, MARK_BYTES } from '../../base/decode.ts';
 import type { Heartbeat } from './collector-watch.ts';
 
 /** The position at which reading resumes. It is identified by content, so it survives rotation by rename or by copy. */

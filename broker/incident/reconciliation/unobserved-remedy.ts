@@ -1,8 +1,8 @@
 /** Says how to detect direct use of a token, from what its HSM profile knows about the device's records. */
 
 import type { Profile } from '../../../hsm-adapters/profiles/profile.ts';
-import type { Remedy, Step } from '../../common/alarms/remedy.ts';
-import { lastmileLine } from '../../common/command-hint.ts';
+import { lastmileLine } from '../../base/command-hint.ts';
+import type { Remedy, Step } from '../../base/remedy.ts';
 
 const GUIDE = 'docs/guides/reconcile.md';
 const RELOAD: Step = { command: lastmileLine`config reload` };

@@ -1,9 +1,9 @@
 /** Turns blocked rotations, destructions and retirements into alarms, one for each cause. */
 
+import { lastmileLine } from '../../base/command-hint.ts';
+import type { Remedy, Step } from '../../base/remedy.ts';
 import { type Alarm, alarm, type Suspect } from '../../common/alarms/alarm.ts';
 import { SUSPECTS } from '../../common/alarms/causes.ts';
-import type { Remedy, Step } from '../../common/alarms/remedy.ts';
-import { lastmileLine } from '../../common/command-hint.ts';
 import type { Blocker } from './blocker.ts';
 import { type BlockedTask, remedyOf } from './blocker-remedies.ts';
 

@@ -1,7 +1,7 @@
 /** Gives the remedy for each cause that blocks a rotation, a destruction or a retirement. */
 
-import type { Remedy, Step } from '../../common/alarms/remedy.ts';
-import { lastmileLine } from '../../common/command-hint.ts';
+import { lastmileLine } from '../../base/command-hint.ts';
+import type { Remedy, Step } from '../../base/remedy.ts';
 import type { Blocker } from './blocker.ts';
 
 export interface BlockedTask {

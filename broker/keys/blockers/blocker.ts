@@ -4,7 +4,7 @@
  */
 
 import { z } from 'zod';
-import { lastmile } from '../../common/command-hint.ts';
+import { lastmile } from '../../base/command-hint.ts';
 import { Failure } from '../../common/errors/failure.ts';
 import { CLOCK_SLACK_MS, type ScheduleClock } from '../../common/schedule-clock.ts';
 import type { Cause } from '../../proto/causes.ts';

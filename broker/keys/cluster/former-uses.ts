@@ -1,7 +1,7 @@
 /** Decides which former cluster members may have used a key version in ways that the brokers cannot count. */
 
 import type { FormerLog } from '../../audit/query/queries.ts';
-import { lastmile } from '../../common/command-hint.ts';
+import { lastmile } from '../../base/command-hint.ts';
 import { type Blocker, problemText } from '../blockers/blocker.ts';
 import type { UncountedMember } from '../consumers/outstanding-ciphertexts.ts';
 import type { KeyVersion } from '../key-catalog.ts';

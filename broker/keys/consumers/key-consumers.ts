@@ -1,6 +1,6 @@
 /** Tracks which workloads use each key version, depend on its public keys, or have fetched the next version. */
 
-import { SerialWork } from '../../common/serial-work.ts';
+import { SerialWork } from '../../base/serial-work.ts';
 import type { Log } from '../../common/telemetry/log.ts';
 import type { Cluster } from '../../state/cluster/cluster.ts';
 import { type ConsumerRow, ConsumerRows, type ConsumerStore } from '../../state/tables/consumer-rows.ts';

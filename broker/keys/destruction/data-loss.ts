@@ -1,6 +1,6 @@
 /** Uses the audit logs of all brokers to find the data that destroying a key version would lose. */
 
-import { commandName, lastmile } from '../../common/command-hint.ts';
+import { commandName, lastmile } from '../../base/command-hint.ts';
 import { Failure } from '../../common/errors/failure.ts';
 import type { ScheduleClock } from '../../common/schedule-clock.ts';
 import type { AcceptedRead } from '../../state/tables/accepted-read-rows.ts';

@@ -1,6 +1,6 @@
 /** Defines the options of `keys destroy` that accept a loss, and formats the command for advice. */
 
-import { type CommandLine, lastmileLine, withOptions } from '../../common/command-hint.ts';
+import { type CommandLine, lastmileLine, withOptions } from '../../base/command-hint.ts';
 
 /** The losses that a requester accepts. */
 export interface AcceptedLoss {

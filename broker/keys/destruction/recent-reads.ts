@@ -1,6 +1,6 @@
 /** Decides, from the audit logs of all brokers, which reads and gaps stop the destruction of a secret version. */
 
-import { lastmile } from '../../common/command-hint.ts';
+import { lastmile } from '../../base/command-hint.ts';
 import { isFutureDated } from '../../common/schedule-clock.ts';
 import { isResumed, isRolledBack } from '../../state/tables/key-rows.ts';
 import { MAX_GRACE_MS } from '../cluster/former-uses.ts';

@@ -1,7 +1,7 @@
 /** Keeps a signing version while one of its JWTs or certificates may be valid, unless the version is compromised. */
 
 import type { VersionUses } from '../../audit/entry/version-use.ts';
-import { lastmile } from '../../common/command-hint.ts';
+import { lastmile } from '../../base/command-hint.ts';
 import { Failure } from '../../common/errors/failure.ts';
 import { expiryTime, type ScheduleClock } from '../../common/schedule-clock.ts';
 import { Blocked } from '../blockers/blocker.ts';

@@ -2,7 +2,7 @@
 
 import { isServing } from '../../../hsm-adapters/adapter.ts';
 import { isLogKeyName } from '../../../policy/names/key-name.ts';
-import { lastmile } from '../../common/command-hint.ts';
+import { lastmile } from '../../base/command-hint.ts';
 import { Failure } from '../../common/errors/failure.ts';
 import { isRetired, isRolledBack, type RotationStep, type StateMark } from '../../state/tables/key-rows.ts';
 import { Blocked, tokenBlocker } from '../blockers/blocker.ts';

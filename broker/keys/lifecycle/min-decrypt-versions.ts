@@ -1,8 +1,8 @@
 /** Enforces `min_decrypt_version`: lower versions cannot decrypt, in any state, until an operator lowers it. */
 
-import { lastmile } from '../../common/command-hint.ts';
+import { lastmile } from '../../base/command-hint.ts';
+import { SerialWork } from '../../base/serial-work.ts';
 import { Failure } from '../../common/errors/failure.ts';
-import { SerialWork } from '../../common/serial-work.ts';
 import type { Cluster } from '../../state/cluster/cluster.ts';
 import { RestrictionWrites } from '../../state/restriction-writes.ts';
 import {

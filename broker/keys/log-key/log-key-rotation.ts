@@ -8,7 +8,7 @@
 
 import { formatDuration } from '../../../policy/names/duration.ts';
 import type { AuditLog } from '../../audit/entry/entry.ts';
-import { lastmile } from '../../common/command-hint.ts';
+import { lastmile } from '../../base/command-hint.ts';
 import { Failure } from '../../common/errors/failure.ts';
 import type { RotationRow } from '../../state/tables/rotation-rows.ts';
 import type { SharedKeys } from '../cluster/shared-keys.ts';

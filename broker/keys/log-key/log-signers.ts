@@ -24,8 +24,8 @@ import {
   parseVerifierKey,
   verifierKeyFromSpki,
 } from '../../audit/tlog/note.ts';
+import { SerialWork } from '../../base/serial-work.ts';
 import { Failure } from '../../common/errors/failure.ts';
-import { SerialWork } from '../../common/serial-work.ts';
 import { ecdsaToDer, sha256 } from '../algorithms.ts';
 import { everyObject, type KeyCatalog, type KeyVersion, type TokenObject } from '../key-catalog.ts';
 import { isInService } from '../key-state.ts';

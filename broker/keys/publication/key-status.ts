@@ -7,9 +7,9 @@
 
 import { formatDuration } from '../../../policy/names/duration.ts';
 import type { AuditLog } from '../../audit/entry/entry.ts';
+import { messageOf } from '../../base/unknown.ts';
 import { verifySignatureSync } from '../../common/crypto/signature-verifier.ts';
 import type { Log } from '../../common/telemetry/log.ts';
-import { messageOf } from '../../common/unknown.ts';
 import type { StaticDocument } from '../../proto/static-document.ts';
 import { sha256Text } from '../algorithms.ts';
 import type { KeyVersion } from '../key-catalog.ts';

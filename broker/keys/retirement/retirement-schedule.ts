@@ -3,9 +3,9 @@
 import type { RetirePolicy } from '../../../policy/decision.ts';
 import { formatDuration } from '../../../policy/names/duration.ts';
 import type { AuditLog } from '../../audit/entry/entry.ts';
+import { messageOf } from '../../base/unknown.ts';
 import type { Alarm } from '../../common/alarms/alarm.ts';
 import type { Log } from '../../common/telemetry/log.ts';
-import { messageOf } from '../../common/unknown.ts';
 import type { Cluster } from '../../state/cluster/cluster.ts';
 import { isRetired, stateStamp } from '../../state/tables/key-rows.ts';
 import { Blocked, type Blocker, blockerOf, problemText } from '../blockers/blocker.ts';

@@ -6,7 +6,7 @@
 
 import { isReservedKeyName } from '../../../policy/names/key-name.ts';
 import type { VersionUses } from '../../audit/entry/version-use.ts';
-import { commandName } from '../../common/command-hint.ts';
+import { commandName } from '../../base/command-hint.ts';
 import { Failure } from '../../common/errors/failure.ts';
 import type { Freezes } from '../../state/freezes.ts';
 import { isRolledBack, type StateTime } from '../../state/tables/key-rows.ts';

@@ -1,7 +1,7 @@
 /** Checks that verifiers accept a key's new algorithm, both when the switch is requested and again at activation. */
 
 import type { KeyPolicy } from '../../../policy/decision.ts';
-import { lastmile } from '../../common/command-hint.ts';
+import { lastmile } from '../../base/command-hint.ts';
 import { Blocked } from '../blockers/blocker.ts';
 import type { KeyConsumers } from '../consumers/key-consumers.ts';
 import type { KeyCatalog, KeyVersion } from '../key-catalog.ts';

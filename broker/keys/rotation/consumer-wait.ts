@@ -2,7 +2,7 @@
 
 import type { KeyPolicy } from '../../../policy/decision.ts';
 import { defaultMs } from '../../../policy/schema/defaults.ts';
-import { lastmile } from '../../common/command-hint.ts';
+import { lastmile } from '../../base/command-hint.ts';
 import { pruningTime, type ScheduleClock } from '../../common/schedule-clock.ts';
 import type { RotationRow } from '../../state/tables/rotation-rows.ts';
 import { Blocked, type Blocker } from '../blockers/blocker.ts';

@@ -3,11 +3,11 @@
 import { isLogKeyName } from '../../../policy/names/key-name.ts';
 import { isPoolKeyName } from '../../../policy/names/pool-key-name.ts';
 import { AuditError } from '../../audit/entry/entry.ts';
-import { lastmile } from '../../common/command-hint.ts';
+import { lastmile } from '../../base/command-hint.ts';
+import { SerialWork } from '../../base/serial-work.ts';
 import { describeWriteFailure, isDiskFull } from '../../common/errors/disk-full.ts';
 import { Failure } from '../../common/errors/failure.ts';
 import { isFutureDated, WatchedPeriod } from '../../common/schedule-clock.ts';
-import { SerialWork } from '../../common/serial-work.ts';
 import type { Log } from '../../common/telemetry/log.ts';
 import type { Cluster } from '../../state/cluster/cluster.ts';
 import { RestrictionWrites } from '../../state/restriction-writes.ts';

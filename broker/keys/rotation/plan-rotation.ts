@@ -4,7 +4,7 @@ import type { KeyPolicy } from '../../../policy/decision.ts';
 import { formatDuration } from '../../../policy/names/duration.ts';
 import { isLogKeyName, isRenewalCaName } from '../../../policy/names/key-name.ts';
 import { defaultMs } from '../../../policy/schema/defaults.ts';
-import { lastmile } from '../../common/command-hint.ts';
+import { lastmile } from '../../base/command-hint.ts';
 import { Failure } from '../../common/errors/failure.ts';
 import { type KeyChanges, plannedChanges, type RotationRow } from '../../state/tables/rotation-rows.ts';
 import type { KeyCatalog } from '../key-catalog.ts';

@@ -1,6 +1,6 @@
 /** Chooses the version that a rollback makes the default, and refuses one that would leave the key unusable. */
 
-import { lastmile } from '../../common/command-hint.ts';
+import { lastmile } from '../../base/command-hint.ts';
 import { Failure } from '../../common/errors/failure.ts';
 import type { KeyCatalog, KeyVersion } from '../key-catalog.ts';
 import type { MinDecryptVersions } from '../lifecycle/min-decrypt-versions.ts';

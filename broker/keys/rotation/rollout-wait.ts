@@ -4,7 +4,7 @@
  */
 
 import type { RotationPolicy } from '../../../policy/decision.ts';
-import { lastmile } from '../../common/command-hint.ts';
+import { lastmile } from '../../base/command-hint.ts';
 import { pruningTime } from '../../common/schedule-clock.ts';
 import type { RotationRow } from '../../state/tables/rotation-rows.ts';
 import { Blocked, type Blocker } from '../blockers/blocker.ts';

@@ -1,6 +1,6 @@
 /** Defines a key rotation's state: its next step, and when that is due. */
 
-import { lastmile, lastmileLine } from '../../common/command-hint.ts';
+import { lastmile, lastmileLine } from '../../base/command-hint.ts';
 import { Failure } from '../../common/errors/failure.ts';
 import type { RotationRow } from '../../state/tables/rotation-rows.ts';
 import type { Blocker } from '../blockers/blocker.ts';

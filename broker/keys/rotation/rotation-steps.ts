@@ -4,7 +4,7 @@ import type { KeyPolicy } from '../../../policy/decision.ts';
 import { auditedBrokerChange } from '../../audit/entry/audited-change.ts';
 import type { AuditLog, EntryValue } from '../../audit/entry/entry.ts';
 import type { VersionUse, VersionUses } from '../../audit/entry/version-use.ts';
-import { lastmile } from '../../common/command-hint.ts';
+import { lastmile } from '../../base/command-hint.ts';
 import { isFutureDated, type ScheduleClock } from '../../common/schedule-clock.ts';
 import type { Cluster } from '../../state/cluster/cluster.ts';
 import type { Freezes } from '../../state/freezes.ts';

@@ -2,7 +2,7 @@
 
 import type { TokenAdapter } from '../../../hsm-adapters/adapter.ts';
 import { mustBeNamed } from '../../../hsm-adapters/profiles/token-profile.ts';
-import { lastmile } from '../../common/command-hint.ts';
+import { lastmile } from '../../base/command-hint.ts';
 import { hasObject } from '../examine-object.ts';
 import { kindOf } from '../expected-attributes.ts';
 import { type KeyCatalog, type KeyVersion, originalObjects } from '../key-catalog.ts';

@@ -1,7 +1,7 @@
 /** Remembers when each secret key last gave its known answer on a token, and so since when a failure casts doubt. */
 
 import type { TokenAdapter } from '../../../hsm-adapters/adapter.ts';
-import { type CommandLine, lastmileLine } from '../../common/command-hint.ts';
+import { type CommandLine, lastmileLine } from '../../base/command-hint.ts';
 import type { KeyVersion } from '../key-catalog.ts';
 
 export interface Doubt {

@@ -1,7 +1,7 @@
 /** Schedules tests of doubtful operations with the broker's own input, so that no caller's request has to be the trial. */
 
 import type { TokenAdapter } from '../../../hsm-adapters/adapter.ts';
-import { SerialWork } from '../../common/serial-work.ts';
+import { SerialWork } from '../../base/serial-work.ts';
 import type { KeyOperation } from '../key-self-test.ts';
 import type { Floods } from './sharing/floods.ts';
 import type { TokenHealth } from './token-health.ts';

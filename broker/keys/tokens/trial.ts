@@ -1,7 +1,7 @@
 /** Decides whether an operation is slow on a token, the whole token is slow, or a test has only waited for other work. */
 
 import type { TokenAdapter } from '../../../hsm-adapters/adapter.ts';
-import type { SerialWork } from '../../common/serial-work.ts';
+import type { SerialWork } from '../../base/serial-work.ts';
 import { type KeyOperation, SELF_TEST_TIMEOUT_MS } from '../key-self-test.ts';
 import type { TokenHealth } from './token-health.ts';
 import { hasFailed } from './token-marks.ts';

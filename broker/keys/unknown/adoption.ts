@@ -3,7 +3,7 @@
 import type { ObjectAttributes } from '../../../hsm-adapters/adapter.ts';
 import { ALGORITHMS, type Algorithm, needsKeyPerToken, specFor } from '../../../hsm-adapters/algorithms.ts';
 import { isLogKeyName } from '../../../policy/names/key-name.ts';
-import { lastmile } from '../../common/command-hint.ts';
+import { lastmile } from '../../base/command-hint.ts';
 import { sameBytes } from '../../common/crypto/same-bytes.ts';
 import { Failure } from '../../common/errors/failure.ts';
 import { refuseOwned } from '../existing-object.ts';

@@ -8,10 +8,10 @@
 
 import type { TokenAdapter } from '../../../hsm-adapters/adapter.ts';
 import { isLogKeyName, isReservedKeyName } from '../../../policy/names/key-name.ts';
+import { lastmileLine } from '../../base/command-hint.ts';
+import { SerialWork } from '../../base/serial-work.ts';
 import { remedyMetadata } from '../../common/alarms/remedy-text.ts';
-import { lastmileLine } from '../../common/command-hint.ts';
 import { Failure } from '../../common/errors/failure.ts';
-import { SerialWork } from '../../common/serial-work.ts';
 import type { Log } from '../../common/telemetry/log.ts';
 import type { Cluster } from '../../state/cluster/cluster.ts';
 import {

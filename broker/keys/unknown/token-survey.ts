@@ -1,7 +1,7 @@
 /** Remembers the objects on one token that are labelled as key versions and that no key owns. */
 
 import { AdapterError, type ObjectQuery, type TokenAdapter } from '../../../hsm-adapters/adapter.ts';
-import { messageOf } from '../../common/unknown.ts';
+import { messageOf } from '../../base/unknown.ts';
 import { isLoggedIn } from '../token-keys.ts';
 import { alphanumericOf, type LabelClaim, namesKey } from './version-labels.ts';
 

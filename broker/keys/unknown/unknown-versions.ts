@@ -10,7 +10,7 @@
 import type { TokenAdapter } from '../../../hsm-adapters/adapter.ts';
 import { isShortId } from '../../../hsm-adapters/profiles/identifiers.ts';
 import { profileOf } from '../../../hsm-adapters/profiles/token-profile.ts';
-import { messageOf } from '../../common/unknown.ts';
+import { messageOf } from '../../base/unknown.ts';
 import { kindOf } from '../expected-attributes.ts';
 import { everyObject, type KeyCatalog, type KeyVersion } from '../key-catalog.ts';
 import type { ObjectClaims } from '../object-claims.ts';

@@ -1,6 +1,6 @@
 /** Coalesces concurrent requests for the same work into one run. */
 
-import { SerialWork } from '../../common/serial-work.ts';
+import { SerialWork } from '../../base/serial-work.ts';
 
 /**
  * Returns a function that runs `work`, one run at a time. Each call settles with a run that started after the call, at

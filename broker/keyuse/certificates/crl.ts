@@ -6,14 +6,14 @@
  * key's CRL in place of another's.
  */
 
+import { lastmileLine } from '../../base/command-hint.ts';
+import type { Step } from '../../base/remedy.ts';
+import { messageOf } from '../../base/unknown.ts';
 import { type Alarm, alarm, alarmText } from '../../common/alarms/alarm.ts';
-import type { Step } from '../../common/alarms/remedy.ts';
-import { lastmileLine } from '../../common/command-hint.ts';
 import { isDiskFull } from '../../common/errors/disk-full.ts';
 import { isFutureDated, pruningTime, type ScheduleClock } from '../../common/schedule-clock.ts';
 import type { Log } from '../../common/telemetry/log.ts';
 import { logAlarm } from '../../common/telemetry/log-alarm.ts';
-import { messageOf } from '../../common/unknown.ts';
 import { isInService, unsuspendedState } from '../../keys/key-state.ts';
 import type { Cluster } from '../../state/cluster/cluster.ts';
 import type { Freezes } from '../../state/freezes.ts';

@@ -3,7 +3,7 @@
 import { isIP } from 'node:net';
 import { AsnConvert } from '@peculiar/asn1-schema';
 import { Certificate, GeneralName, type Name, SubjectAlternativeName } from '@peculiar/asn1-x509';
-import { lastmile } from '../../common/command-hint.ts';
+import { lastmile } from '../../base/command-hint.ts';
 import { invalid } from '../typed/invalid.ts';
 import { checkText } from './issuance/certificate-names.ts';
 import { SUBJECT_ATTRIBUTES, type SubjectAttribute } from './issuance/certificate-profile.ts';

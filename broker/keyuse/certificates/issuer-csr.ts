@@ -4,7 +4,7 @@ import { AsnConvert } from '@peculiar/asn1-schema';
 import { Certificate } from '@peculiar/asn1-x509';
 import type { CertificateProfile } from '../../../policy/decision.ts';
 import { isProfileFor } from '../../../policy/tenant.ts';
-import { lastmile } from '../../common/command-hint.ts';
+import { lastmile } from '../../base/command-hint.ts';
 import { Failure } from '../../common/errors/failure.ts';
 import { type KeyVersion, kidOf } from '../../keys/key-catalog.ts';
 import { distinct, distinctPublicKeys } from '../../keys/public-keys.ts';

@@ -10,7 +10,7 @@ import { isReservedKeyName, RENEWAL_CA_KEY } from '../../../policy/names/key-nam
 import { isPoolKeyName } from '../../../policy/names/pool-key-name.ts';
 import { auditFailure } from '../../audit/entry/audit-failure.ts';
 import type { EntryDraft } from '../../audit/entry/entry.ts';
-import { lastmile } from '../../common/command-hint.ts';
+import { lastmile } from '../../base/command-hint.ts';
 import { sameBytes } from '../../common/crypto/same-bytes.ts';
 import { Failure } from '../../common/errors/failure.ts';
 import type { Caller } from '../../identity/caller.ts';

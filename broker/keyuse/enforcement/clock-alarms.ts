@@ -1,8 +1,8 @@
 /** Builds the alarms about the broker's clock. */
 
+import { lastmileLine } from '../../base/command-hint.ts';
+import type { Remedy, Step } from '../../base/remedy.ts';
 import { type Alarm, alarm } from '../../common/alarms/alarm.ts';
-import type { Remedy, Step } from '../../common/alarms/remedy.ts';
-import { lastmileLine } from '../../common/command-hint.ts';
 import { formatSpan } from '../../common/format-span.ts';
 
 const ACCEPT = lastmileLine`clock accept --reason '…'`;

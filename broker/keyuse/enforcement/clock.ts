@@ -1,9 +1,9 @@
 /** The broker's clock, which tracks the time and decides what that time is good for. */
 
 import { existsSync } from 'node:fs';
+import { lastmile } from '../../base/command-hint.ts';
 import type { Alarm } from '../../common/alarms/alarm.ts';
 import { MAX_CLOCK_OFFSET_MS } from '../../common/clock-majority.ts';
-import { lastmile } from '../../common/command-hint.ts';
 import { Failure } from '../../common/errors/failure.ts';
 import { formatSpan } from '../../common/format-span.ts';
 import { outvotedAlarm, steppedAlarm, uncertaintyAlarms } from './clock-alarms.ts';

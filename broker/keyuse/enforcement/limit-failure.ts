@@ -2,7 +2,7 @@
 
 import type { Limit } from '../../../policy/decision.ts';
 import { describeRate, limitName } from '../../../policy/rule/describe-limit.ts';
-import { lastmile } from '../../common/command-hint.ts';
+import { lastmile } from '../../base/command-hint.ts';
 import { Failure } from '../../common/errors/failure.ts';
 import { formatWait } from '../../common/format-span.ts';
 import type { Exhaustion } from './rule-refusals.ts';

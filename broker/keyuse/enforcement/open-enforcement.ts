@@ -4,8 +4,8 @@ import type { Approvals } from '../../approvals/request/approval-requirement.ts'
 import type { AuditLog, EntryDraft } from '../../audit/entry/entry.ts';
 import { type Entry, parseEntry } from '../../audit/entry/entry-format.ts';
 import type { LogReader } from '../../audit/reader/log-reader.ts';
+import { SerialWork } from '../../base/serial-work.ts';
 import { pruningTime } from '../../common/schedule-clock.ts';
-import { SerialWork } from '../../common/serial-work.ts';
 import { statePath } from '../../common/state-files/names.ts';
 import type { Log } from '../../common/telemetry/log.ts';
 import type { Cluster } from '../../state/cluster/cluster.ts';

@@ -8,9 +8,9 @@ import {
   poolKeyType,
 } from '../../../policy/names/pool-key-name.ts';
 import { operationsReturning } from '../../../policy/operations.ts';
-import { commandName } from '../../common/command-hint.ts';
+import { commandName } from '../../base/command-hint.ts';
+import { SerialWork } from '../../base/serial-work.ts';
 import { denied, Failure } from '../../common/errors/failure.ts';
-import { SerialWork } from '../../common/serial-work.ts';
 import type { Caller } from '../../identity/caller.ts';
 import { actsFor } from '../../identity/caller-facts.ts';
 import { CLAIM_OPERATION } from '../../keys/pools/key-pools.ts';

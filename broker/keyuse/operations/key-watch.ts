@@ -3,7 +3,7 @@
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import { isKeyName } from '../../../policy/names/key-name.ts';
 import { literalPrefix, prefixesOf } from '../../../policy/rule/pattern.ts';
-import { SerialWork } from '../../common/serial-work.ts';
+import { SerialWork } from '../../base/serial-work.ts';
 import type { Caller } from '../../identity/caller.ts';
 import { sha256Text } from '../../keys/algorithms.ts';
 import { everyObject, type KeyVersion, type PublishedKey, publishKey } from '../../keys/key-catalog.ts';

@@ -4,8 +4,8 @@
  */
 
 import type { z } from 'zod';
+import { SerialWork } from '../../base/serial-work.ts';
 import { replaceFile } from '../../common/fs/replace-file.ts';
-import { SerialWork } from '../../common/serial-work.ts';
 import { loadStateFile } from '../../common/state-files/load.ts';
 import { statePath } from '../../common/state-files/names.ts';
 import type { RENEWAL_LIFETIMES } from '../../common/state-files/schemas.ts';

@@ -3,7 +3,7 @@
  * the broker cannot tell a host that started again from another host of the same workload.
  */
 
-import { SerialWork } from '../../common/serial-work.ts';
+import { SerialWork } from '../../base/serial-work.ts';
 import type { Log } from '../../common/telemetry/log.ts';
 import type { IdentityFreezes } from '../../identity/origin.ts';
 import { isCutOff } from '../../state/cut-offs.ts';

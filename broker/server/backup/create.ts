@@ -18,7 +18,7 @@ import { EVIDENCE, EVIDENCE_FILE } from '../../audit/write/evidence-store.ts';
 import { FileStorage } from '../../audit/write/file-storage.ts';
 import { SEGMENTS } from '../../audit/write/segment.ts';
 import { filesIn, readIfPresent, type Storage } from '../../audit/write/storage.ts';
-import { lastmile } from '../../common/command-hint.ts';
+import { lastmile } from '../../base/command-hint.ts';
 import { CliError, EXIT } from '../../common/errors/cli-error.ts';
 import { createFile, isFileMissing, syncDirectory } from '../../common/fs/replace-file.ts';
 import { UnfinishedFiles } from '../../common/fs/unfinished-files.ts';

@@ -11,9 +11,9 @@ import { splitBundle, TILE_WIDTH, tileWidth } from '../../audit/tlog/tile.ts';
 import { FileStorage } from '../../audit/write/file-storage.ts';
 import { SEGMENTS } from '../../audit/write/segment.ts';
 import { filesIn, type Storage, StorageError } from '../../audit/write/storage.ts';
+import { isRecord } from '../../base/unknown.ts';
 import { CliError, EXIT } from '../../common/errors/cli-error.ts';
 import { readLines } from '../../common/text/read-lines.ts';
-import { isRecord } from '../../common/unknown.ts';
 
 export interface OldEntry {
   readonly leafIndex: number;

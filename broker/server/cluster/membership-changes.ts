@@ -11,7 +11,7 @@ import {
   governanceRequirement,
   withApproval,
 } from '../../approvals/governed-change.ts';
-import { lastmile } from '../../common/command-hint.ts';
+import { lastmile } from '../../base/command-hint.ts';
 import { Failure } from '../../common/errors/failure.ts';
 import type { Member } from '../../state/cluster/member/member.ts';
 import type { StateStore } from '../../state/sqlite/database.ts';

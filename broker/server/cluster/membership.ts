@@ -6,7 +6,7 @@ import type { Repairs } from '../../api/control/repair-service.ts';
 import type { ChangeApprovals } from '../../approvals/governed-change.ts';
 import type { EntryDraft } from '../../audit/entry/entry.ts';
 import type { Sequencer } from '../../audit/sequencer.ts';
-import { lastmile } from '../../common/command-hint.ts';
+import { lastmile } from '../../base/command-hint.ts';
 import { CliError, EXIT } from '../../common/errors/cli-error.ts';
 import { statePath } from '../../common/state-files/names.ts';
 import type { Log } from '../../common/telemetry/log.ts';

@@ -3,8 +3,8 @@
  * upgrade may take.
  */
 
+import { SerialWork } from '../../base/serial-work.ts';
 import { replaceFile } from '../../common/fs/replace-file.ts';
-import { SerialWork } from '../../common/serial-work.ts';
 import { loadStateFile } from '../../common/state-files/load.ts';
 import { statePath } from '../../common/state-files/names.ts';
 import { STATE_FILES } from '../../common/state-files/table.ts';

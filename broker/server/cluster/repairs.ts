@@ -2,8 +2,8 @@
 
 import type { LoadedPolicy } from '../../../policy/load/load.ts';
 import type { Repairs } from '../../api/control/repair-service.ts';
+import { messageOf } from '../../base/unknown.ts';
 import { Failure } from '../../common/errors/failure.ts';
-import { messageOf } from '../../common/unknown.ts';
 import { recordLoss } from '../../keys/object-claims.ts';
 import type { Cluster, ClusterRepair } from '../../state/cluster/cluster.ts';
 import type { StateStore } from '../../state/sqlite/database.ts';

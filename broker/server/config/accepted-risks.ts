@@ -2,8 +2,8 @@
 
 import { z } from 'zod';
 import { quoteSource, type SourceIssue } from '../../../policy/source/source-issue.ts';
+import { commandName } from '../../base/command-hint.ts';
 import { ALARM_KINDS } from '../../common/alarms/kinds/table.ts';
-import { commandName } from '../../common/command-hint.ts';
 import type { FileFinding, Findings } from '../../common/config/file-checks.ts';
 import * as rules from '../../common/config/security-rules.ts';
 import { GOVERNED, group, setting } from '../../common/config/setting.ts';

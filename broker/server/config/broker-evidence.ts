@@ -2,7 +2,7 @@
 
 import { z } from 'zod';
 import type { BrokerEvidenceSource } from '../../api/control/audit/broker-attestation-service.ts';
-import { commandName } from '../../common/command-hint.ts';
+import { commandName } from '../../base/command-hint.ts';
 import { path, program } from '../../common/config/paths.ts';
 import * as rules from '../../common/config/security-rules.ts';
 import { group, LIVE, setting } from '../../common/config/setting.ts';

@@ -12,7 +12,8 @@ import {
 import { formatSourceIssue, type SourceIssue } from '../../../policy/source/source-issue.ts';
 import { readSource } from '../../../policy/source/source-schema.ts';
 import { readWitnessPolicyFile, type WitnessPolicyFile } from '../../audit/witness/policy-file.ts';
-import { commandName, lastmile } from '../../common/command-hint.ts';
+import { commandName, lastmile } from '../../base/command-hint.ts';
+import { messageOf } from '../../base/unknown.ts';
 import type { FileFinding, Findings } from '../../common/config/file-checks.ts';
 import {
   checkConfiguredPaths,
@@ -24,7 +25,6 @@ import { logOrigin } from '../../common/config/values.ts';
 import { deniedMessage } from '../../common/fs/file-content.ts';
 import { isDenied, readBytesSync, readTextSync } from '../../common/text/read-file.ts';
 import { looksLikeCredential, looksLikePath } from '../../common/text/secret-path.ts';
-import { messageOf } from '../../common/unknown.ts';
 import { toReconciliation, toUsageApi } from '../../incident/reconciliation/config.ts';
 import { explainUnacceptable, withoutEmptiedMappings } from './accepted-risks.ts';
 import { toAttestation } from './attestation.ts';

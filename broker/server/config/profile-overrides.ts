@@ -6,9 +6,9 @@ import { OMITTABLE_ATTRIBUTES, type ProfileOverrides } from '../../../hsm-adapte
 import { RETURN_CODES } from '../../../hsm-adapters/profiles/return-codes.ts';
 import { changeProblem } from '../../../hsm-adapters/profiles/template-changes.ts';
 import { nearestName, quoteSource, type SourceIssue } from '../../../policy/source/source-issue.ts';
+import { isRecord } from '../../base/unknown.ts';
 import * as rules from '../../common/config/security-rules.ts';
 import { LIVE, setting } from '../../common/config/setting.ts';
-import { isRecord } from '../../common/unknown.ts';
 
 const keyTypes = z.array(z.enum(['ec', 'ed25519', 'ml-dsa', 'rsa', 'aes', 'hmac']));
 const mechanism = z.int().min(1).max(0xffff_ffff);

@@ -7,7 +7,7 @@ import { z } from 'zod';
 import { LOGINS } from '../../../hsm-adapters/adapter.ts';
 import { isFirmwareCondition } from '../../../hsm-adapters/firmware.ts';
 import { PROFILE_NAMES } from '../../../hsm-adapters/profiles/profiles.ts';
-import { commandName } from '../../common/command-hint.ts';
+import { commandName } from '../../base/command-hint.ts';
 import { credential, markAsPath, path, program } from '../../common/config/paths.ts';
 import * as rules from '../../common/config/security-rules.ts';
 import { group, LIVE, restart, setting } from '../../common/config/setting.ts';

@@ -4,7 +4,7 @@ import { spawnSync } from 'node:child_process';
 import { accessSync, constants } from 'node:fs';
 import { dropPrivileges } from '../../../hsm-adapters/processes/child-side.ts';
 import { groupId } from '../../../hsm-adapters/processes/isolation.ts';
-import { shellWord } from '../../common/command-hint.ts';
+import { shellWord } from '../../base/command-hint.ts';
 import { findUnsafeAncestor, findWritableByOthers } from '../../common/config/file-checks.ts';
 import { CliError, EXIT } from '../../common/errors/cli-error.ts';
 import { shareNewFiles, shareWithBroker } from '../../common/fs/broker-files.ts';

@@ -3,8 +3,8 @@
 import { readdir } from 'node:fs/promises';
 import { join } from 'node:path';
 import { isDeepStrictEqual } from 'node:util';
+import { decodeText, InputFileError } from '../../base/decode.ts';
 import { createFile, isFileMissing, replaceFile } from '../../common/fs/replace-file.ts';
-import { decodeText, InputFileError } from '../../common/text/decode.ts';
 import { readBytes } from '../../common/text/read-file.ts';
 import type { ClientProfile, ConnectionSettings } from '../instance/client-profile.ts';
 import { BROKER_DNS_NAME } from '../instance/client-profile.ts';

@@ -1,7 +1,7 @@
 /** Holds the templates for a development instance's text files, which `lastmile init` writes once. */
 
 import { AUDITOR_METHODS } from '../../../policy/schema/standard-roles.ts';
-import { commandName } from '../../common/command-hint.ts';
+import { commandName } from '../../base/command-hint.ts';
 import { BROKER_DNS_NAME } from '../instance/client-profile.ts';
 import { ADMINISTRATOR, AUDITOR, BROKER_ID, CLIENTS, TRUST_DOMAIN } from './demo-identities.ts';
 

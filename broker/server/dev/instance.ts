@@ -3,7 +3,7 @@
 import { randomInt } from 'node:crypto';
 import { chmod, chown, lstat, mkdir, readdir, readFile, rename, rm, stat, writeFile } from 'node:fs/promises';
 import { dirname, join, resolve } from 'node:path';
-import { commandName } from '../../common/command-hint.ts';
+import { commandName } from '../../base/command-hint.ts';
 import { isFileMissing, syncDirectory } from '../../common/fs/replace-file.ts';
 import { UnfinishedFiles, uninterrupted } from '../../common/fs/unfinished-files.ts';
 import { BROKER_DNS_NAME } from '../instance/client-profile.ts';

@@ -3,10 +3,10 @@
 import { createPrivateKey, createPublicKey, X509Certificate } from 'node:crypto';
 import { readdir } from 'node:fs/promises';
 import { join } from 'node:path';
-import { commandName, lastmile } from '../../common/command-hint.ts';
+import { commandName, lastmile } from '../../base/command-hint.ts';
+import { decodePem, InputFileError } from '../../base/decode.ts';
 import { isFileMissing, replaceFile } from '../../common/fs/replace-file.ts';
 import type { Log } from '../../common/telemetry/log.ts';
-import { decodePem, InputFileError } from '../../common/text/decode.ts';
 import { pemBlocks } from '../../common/text/pem.ts';
 import { readBytes, readPemFile } from '../../common/text/read-file.ts';
 import { DEVELOPMENT_CA_NAME } from '../../identity/x509/bootstrap-root.ts';

@@ -5,11 +5,11 @@ import { access, constants, mkdir, readdir, readFile, realpath, rm, stat } from 
 import { basename, dirname, join } from 'node:path';
 import { MAX_POLICY_BYTES } from '../../../policy/load/load.ts';
 import { PolicyError } from '../../../policy/source/source-issue.ts';
+import { InputFileError } from '../../base/decode.ts';
 import { deniedMessage } from '../../common/fs/file-content.ts';
 import { isLeftover, replaceFile, syncDirectory } from '../../common/fs/replace-file.ts';
 import { loadStateFile } from '../../common/state-files/load.ts';
 import { STATE_FILES } from '../../common/state-files/table.ts';
-import { InputFileError } from '../../common/text/decode.ts';
 import { readBytes } from '../../common/text/read-file.ts';
 import { StateError } from '../../state/sqlite/database.ts';
 import type { Port } from '../../state/sqlite/port.ts';

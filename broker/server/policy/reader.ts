@@ -11,7 +11,7 @@ import { RuleCompactor } from '../../../policy/load/compact-rules.ts';
 import type { CountHistory } from '../../../policy/load/counts.ts';
 import { type LoadedPolicy, loadPolicy, type PolicyOptions } from '../../../policy/load/load.ts';
 import type { LoadedRule } from '../../../policy/load/load-rule.ts';
-import { SerialWork } from '../../common/serial-work.ts';
+import { SerialWork } from '../../base/serial-work.ts';
 import type { PerTokenKeys } from '../../keys/public-keys.ts';
 import type { introducedTerms } from '../../state/capabilities/members.ts';
 import { type WithFirstFindings, withFirstFindings } from './first-findings.ts';

@@ -5,7 +5,7 @@
 
 import { basename, join } from 'node:path';
 import type { z } from 'zod';
-import { lastmile } from '../../common/command-hint.ts';
+import { lastmile } from '../../base/command-hint.ts';
 import { replaceFile } from '../../common/fs/replace-file.ts';
 import { loadStateFile } from '../../common/state-files/load.ts';
 import type { RECOVERY_HOLD } from '../../common/state-files/schemas.ts';

@@ -1,9 +1,9 @@
 /** Raises the alarms for a policy file that is not active, and for a policy that a recovery could not activate. */
 
+import { type CommandLine, lastmileLine } from '../../base/command-hint.ts';
+import type { Remedy, Step } from '../../base/remedy.ts';
 import { type Alarm, alarm } from '../../common/alarms/alarm.ts';
 import type { AlarmId } from '../../common/alarms/kinds/table.ts';
-import type { Remedy, Step } from '../../common/alarms/remedy.ts';
-import { type CommandLine, lastmileLine } from '../../common/command-hint.ts';
 
 const CAUSES = {
   'policy-file-invalid': 'is invalid or unreadable',

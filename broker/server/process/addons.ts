@@ -4,12 +4,12 @@ import { cpSync, existsSync, readdirSync, rmSync } from 'node:fs';
 import { createRequire } from 'node:module';
 import { basename, join } from 'node:path';
 import { entryUrl, treeRoot } from '../../../hsm-adapters/processes/isolation.ts';
-import { shellPath } from '../../common/command-hint.ts';
+import { shellPath } from '../../base/command-hint.ts';
+import { messageOf } from '../../base/unknown.ts';
 import { EXIT } from '../../common/errors/cli-error.ts';
 import { patternOf, statePath } from '../../common/state-files/names.ts';
 import { STATE_FILES } from '../../common/state-files/table.ts';
 import { createLog } from '../../common/telemetry/log.ts';
-import { messageOf } from '../../common/unknown.ts';
 
 const BUILDER = 'deploy/launcher/addon.cjs';
 const COPY_NAME = patternOf(STATE_FILES.addonBuild.name);

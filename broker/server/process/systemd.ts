@@ -2,8 +2,8 @@
 
 import { join } from 'node:path';
 import { treeRoot } from '../../../hsm-adapters/processes/isolation.ts';
+import { messageOf } from '../../base/unknown.ts';
 import type { Log } from '../../common/telemetry/log.ts';
-import { messageOf } from '../../common/unknown.ts';
 import type { NamedDescriptor } from './sockets.ts';
 
 const SD_LISTEN_FDS_START = 3;

@@ -2,8 +2,8 @@
 
 import { randomUUID } from 'node:crypto';
 import { existsSync, statSync } from 'node:fs';
+import { lastmile, lastmileLine } from '../../base/command-hint.ts';
 import { type Alarm, alarm } from '../../common/alarms/alarm.ts';
-import { lastmile, lastmileLine } from '../../common/command-hint.ts';
 import { replaceFile } from '../../common/fs/replace-file.ts';
 import { statePath } from '../../common/state-files/names.ts';
 import { readTextSync } from '../../common/text/read-file.ts';

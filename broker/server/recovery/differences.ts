@@ -2,9 +2,9 @@
 
 import type { EntryValue } from '../../audit/entry/entry.ts';
 import type { Entry } from '../../audit/entry/entry-format.ts';
+import { lastmileLine } from '../../base/command-hint.ts';
+import type { Remedy } from '../../base/remedy.ts';
 import { type Alarm, alarm } from '../../common/alarms/alarm.ts';
-import type { Remedy } from '../../common/alarms/remedy.ts';
-import { lastmileLine } from '../../common/command-hint.ts';
 import type { EntryPosition } from './restrictions.ts';
 
 const REPEAT_AND_RESTART: Remedy = [

@@ -1,8 +1,8 @@
 /** Reports the keys that cannot encrypt since a restore, with the steps that get each of them a new version. */
 
+import { lastmileLine } from '../../base/command-hint.ts';
+import type { Remedy, Step } from '../../base/remedy.ts';
 import { type Alarm, alarm } from '../../common/alarms/alarm.ts';
-import type { Remedy, Step } from '../../common/alarms/remedy.ts';
-import { lastmileLine } from '../../common/command-hint.ts';
 import type { StateStore } from '../../state/sqlite/database.ts';
 import { RestoreRows } from '../../state/tables/restore-rows.ts';
 import { type RotationRow, RotationRows } from '../../state/tables/rotation-rows.ts';

@@ -5,7 +5,7 @@ import { join } from 'node:path';
 import { TREE_HEAD } from '../../audit/publish/publisher.ts';
 import type { Sequencer } from '../../audit/sequencer.ts';
 import { parseTreeHead } from '../../audit/tlog/checkpoint.ts';
-import { commandName } from '../../common/command-hint.ts';
+import { commandName } from '../../base/command-hint.ts';
 import { statePath } from '../../common/state-files/names.ts';
 import { StateError, type StateStore } from '../../state/sqlite/database.ts';
 import { LogRows } from '../../state/tables/log-rows.ts';

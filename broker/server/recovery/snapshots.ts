@@ -7,12 +7,12 @@ import { join } from 'node:path';
 import { pipeline } from 'node:stream/promises';
 import type { StateSnapshots } from '../../api/control/broker-service.ts';
 import type { Sequencer } from '../../audit/sequencer.ts';
+import { messageOf } from '../../base/unknown.ts';
 import { isDiskFull } from '../../common/errors/disk-full.ts';
 import { Failure } from '../../common/errors/failure.ts';
 import { putApplicationId } from '../../common/fs/database-identity.ts';
 import { patternOf, stateFileName, withoutSideSuffix } from '../../common/state-files/names.ts';
 import { STATE_FILES } from '../../common/state-files/table.ts';
-import { messageOf } from '../../common/unknown.ts';
 import { removeStateCopy, STATE_IDS, StateStore } from '../../state/sqlite/database.ts';
 import { RequestRows } from '../../state/tables/request-rows.ts';
 

@@ -3,14 +3,14 @@
 import { isDeepStrictEqual } from 'node:util';
 import { type AddAuditDetail, auditedChange } from '../../audit/entry/audited-change.ts';
 import type { AuditLog } from '../../audit/entry/entry.ts';
+import { lastmileLine } from '../../base/command-hint.ts';
+import { SerialWork } from '../../base/serial-work.ts';
+import { messageOf } from '../../base/unknown.ts';
 import { type Alarm, alarm } from '../../common/alarms/alarm.ts';
-import { lastmileLine } from '../../common/command-hint.ts';
 import { Failure } from '../../common/errors/failure.ts';
 import { type FileContent, readContent } from '../../common/fs/file-content.ts';
 import { WatchedFiles } from '../../common/fs/watched-files.ts';
-import { SerialWork } from '../../common/serial-work.ts';
 import type { Log } from '../../common/telemetry/log.ts';
-import { messageOf } from '../../common/unknown.ts';
 import { type ConfigChange, changesBetween } from '../config/changes.ts';
 import {
   ConfigError,

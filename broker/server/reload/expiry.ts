@@ -1,9 +1,9 @@
 /** Tracks the expiry of certificates and trust roots, and warns as it approaches. */
 
 import { createHash, type X509Certificate } from 'node:crypto';
+import { lastmileLine } from '../../base/command-hint.ts';
+import type { Remedy } from '../../base/remedy.ts';
 import { type Alarm, alarm } from '../../common/alarms/alarm.ts';
-import type { Remedy } from '../../common/alarms/remedy.ts';
-import { lastmileLine } from '../../common/command-hint.ts';
 import type { ConfiguredPath } from '../../common/config/paths.ts';
 import type { Log } from '../../common/telemetry/log.ts';
 import {

@@ -1,13 +1,13 @@
 /** Reads the roots, intermediates, EK list, CRLs and collateral of a hardware source. */
 
 import { X509Certificate } from 'node:crypto';
+import { decodePem } from '../../base/decode.ts';
+import { withJsonMistake } from '../../base/pasted.ts';
+import { messageOf } from '../../base/unknown.ts';
 import { configuredPathProblem, type FileCheckSettings } from '../../common/config/file-checks.ts';
 import type { ConfiguredPathKind } from '../../common/config/paths.ts';
 import { readContent } from '../../common/fs/file-content.ts';
-import { decodePem } from '../../common/text/decode.ts';
-import { withJsonMistake } from '../../common/text/pasted.ts';
 import { pemBlocks, pemCertificates, unusedSuffix } from '../../common/text/pem.ts';
-import { messageOf } from '../../common/unknown.ts';
 import { invalidCollateralField } from '../../identity/hardware/collateral-fields.ts';
 import { parseCrl } from '../../identity/hardware/crl.ts';
 import type { HardwareSource } from '../../identity/hardware/source.ts';

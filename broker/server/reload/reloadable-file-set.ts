@@ -1,10 +1,10 @@
 /** Reloads related files atomically, and keeps the last valid set if the new one is invalid. */
 
+import { decodePem, InputFileError } from '../../base/decode.ts';
 import type { Alarm } from '../../common/alarms/alarm.ts';
 import { configuredPathProblem, type FileCheckSettings } from '../../common/config/file-checks.ts';
 import type { ConfiguredPath } from '../../common/config/paths.ts';
 import { type FileContent, readContent } from '../../common/fs/file-content.ts';
-import { decodePem, InputFileError } from '../../common/text/decode.ts';
 import { type PemPurpose, pemCertificates } from '../../common/text/pem.ts';
 import { skippedAlarm } from './trust-alarms.ts';
 

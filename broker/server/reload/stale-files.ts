@@ -2,8 +2,8 @@
 
 import { stat } from 'node:fs/promises';
 import type { TokenAdapter } from '../../../hsm-adapters/adapter.ts';
+import { lastmileLine } from '../../base/command-hint.ts';
 import { type Alarm, alarm } from '../../common/alarms/alarm.ts';
-import { lastmileLine } from '../../common/command-hint.ts';
 import type { ConfiguredPath, ConfiguredPathKind } from '../../common/config/paths.ts';
 import type { LastmileConfig } from '../config/config.ts';
 

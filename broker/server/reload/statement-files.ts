@@ -1,9 +1,9 @@
 /** Reads the public keys or the Sigstore trusted root of a statement source. */
 
 import { createPublicKey } from 'node:crypto';
+import { withJsonMistake } from '../../base/pasted.ts';
+import { messageOf } from '../../base/unknown.ts';
 import type { FileCheckSettings } from '../../common/config/file-checks.ts';
-import { withJsonMistake } from '../../common/text/pasted.ts';
-import { messageOf } from '../../common/unknown.ts';
 import type { StatementSource } from '../../identity/statement/source.ts';
 import { algorithmOfKey, WORKLOAD_KEYS } from '../../proto/key-signature.ts';
 import { splitJsonObjects } from '../../proto/statements.ts';

@@ -2,7 +2,7 @@
 
 import { isDeepStrictEqual } from 'node:util';
 import type { TokenConfig } from '../../../hsm-adapters/adapter.ts';
-import { commandName, lastmile } from '../../common/command-hint.ts';
+import { commandName, lastmile } from '../../base/command-hint.ts';
 import { missingFilesOf } from '../../common/config/file-checks.ts';
 import { Failure } from '../../common/errors/failure.ts';
 import { isLoggedIn, type TokenKeys } from '../../keys/token-keys.ts';

@@ -1,9 +1,9 @@
 /** Builds the alarms about certificate files, trust bundles and issuers' keys. Each `key` is one of lastmile.yaml. */
 
+import { lastmileLine } from '../../base/command-hint.ts';
+import type { Step } from '../../base/remedy.ts';
 import { type Alarm, alarm } from '../../common/alarms/alarm.ts';
 import { SUSPECTS } from '../../common/alarms/causes.ts';
-import type { Step } from '../../common/alarms/remedy.ts';
-import { lastmileLine } from '../../common/command-hint.ts';
 import type { IdentityError } from '../../identity/identity.ts';
 import type { JwksCache } from '../../identity/oidc/jwks-cache.ts';
 

@@ -1,7 +1,7 @@
 /** Describes the members that the cluster went on without after a failover, and what waits for them. */
 
+import { commandName, lastmileLine } from '../../base/command-hint.ts';
 import type { Alarm } from '../../common/alarms/alarm.ts';
-import { commandName, lastmileLine } from '../../common/command-hint.ts';
 import { goOnStep } from '../../state/cluster/remedies.ts';
 import { type Absence, isUnresolved } from '../../state/tables/absence-rows.ts';
 import type { planExhaustion } from '../recovery/exhaust.ts';

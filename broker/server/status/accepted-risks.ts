@@ -1,7 +1,7 @@
 /** Applies `accepted_risks` to the alarms. Nothing else marks an alarm as accepted. */
 
+import type { Step } from '../../base/remedy.ts';
 import type { Alarm } from '../../common/alarms/alarm.ts';
-import type { Step } from '../../common/alarms/remedy.ts';
 import { ACCEPTED_RISKS, type AcceptedRisks, BROKER_RISKS, TOKEN_RISKS } from '../config/accepted-risks.ts';
 
 interface Acceptance {

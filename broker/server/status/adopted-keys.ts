@@ -1,8 +1,8 @@
 /** Raises an alarm for keys that an adoption left without an active version. */
 
 import { isPoolKeyName } from '../../../policy/names/pool-key-name.ts';
+import { lastmileLine } from '../../base/command-hint.ts';
 import { type Alarm, alarm } from '../../common/alarms/alarm.ts';
-import { lastmileLine } from '../../common/command-hint.ts';
 import type { KeyCatalog, KeyVersion } from '../../keys/key-catalog.ts';
 import { unsuspendedState } from '../../keys/key-state.ts';
 import { abbreviateNames } from '../../keys/rotation/algorithm-switch.ts';

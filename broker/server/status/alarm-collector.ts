@@ -1,9 +1,9 @@
 /** Collects the alarms from their sources, for `status`, the metrics and the startup banner. */
 
 import { pausedMs } from '../../../hsm-adapters/processes/pauses.ts';
+import { messageOf } from '../../base/unknown.ts';
 import { type Alarm, alarm } from '../../common/alarms/alarm.ts';
 import { withCauses } from '../../common/alarms/causes.ts';
-import { messageOf } from '../../common/unknown.ts';
 import { waitAtMost } from '../process/timeout.ts';
 import { RepairedEffects } from './repaired-effects.ts';
 

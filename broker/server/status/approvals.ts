@@ -1,7 +1,7 @@
 /** Raises alarms if approvals are stopped, or if approvers leave a request waiting. */
 
+import { lastmileLine } from '../../base/command-hint.ts';
 import { type Alarm, alarm } from '../../common/alarms/alarm.ts';
-import { lastmileLine } from '../../common/command-hint.ts';
 
 const MAX_PENDING_MS = 4 * 3_600_000;
 

@@ -2,8 +2,8 @@
 
 import { RECHECK_MS, type Retention } from '../../audit/retention/retention.ts';
 import type { Sequencer } from '../../audit/sequencer.ts';
+import { lastmileLine } from '../../base/command-hint.ts';
 import { type Alarm, alarm } from '../../common/alarms/alarm.ts';
-import { lastmileLine } from '../../common/command-hint.ts';
 
 const REPAIR_DISK = { page: 'docs/runbooks/disk-full.md' } as const;
 const UNBLOCK = 'docs/guides/audit-retention.md#if-pruning-is-blocked';

@@ -3,10 +3,10 @@
 import { describeShortage } from '../../api/gateway/parent/capacity-watch.ts';
 import type { ListenerProcessStatus } from '../../api/gateway/parent/listener-process.ts';
 import type { Capacity } from '../../api/gateway/protocol.ts';
+import { lastmileLine } from '../../base/command-hint.ts';
+import type { Remedy } from '../../base/remedy.ts';
 import { type Alarm, alarm } from '../../common/alarms/alarm.ts';
 import { SUSPECTS } from '../../common/alarms/causes.ts';
-import type { Remedy } from '../../common/alarms/remedy.ts';
-import { lastmileLine } from '../../common/command-hint.ts';
 import { type DescriptorShortage, describeOwnShortage } from './descriptor-watch.ts';
 
 const RUNBOOK = 'docs/runbooks/connections-dropped.md';

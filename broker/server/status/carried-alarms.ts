@@ -3,10 +3,10 @@
  * It is a local file, because a table would stop the rollback of every broker that has such an alarm.
  */
 
+import type { Remedy } from '../../base/remedy.ts';
+import { SerialWork } from '../../base/serial-work.ts';
 import { type Alarm, needsPerson } from '../../common/alarms/alarm.ts';
-import type { Remedy } from '../../common/alarms/remedy.ts';
 import { replaceFile } from '../../common/fs/replace-file.ts';
-import { SerialWork } from '../../common/serial-work.ts';
 import { loadStateFile } from '../../common/state-files/load.ts';
 import { statePath } from '../../common/state-files/names.ts';
 import { alarmsFileText } from '../../common/state-files/schemas.ts';

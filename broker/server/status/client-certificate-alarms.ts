@@ -1,9 +1,9 @@
 /** Describes the client certificates that are due for renewal or have expired. */
 
+import { lastmileLine } from '../../base/command-hint.ts';
+import type { Remedy } from '../../base/remedy.ts';
 import { type Alarm, alarm } from '../../common/alarms/alarm.ts';
 import { SUSPECTS } from '../../common/alarms/causes.ts';
-import type { Remedy } from '../../common/alarms/remedy.ts';
-import { lastmileLine } from '../../common/command-hint.ts';
 import { fromNow, isInLastTenth, type Lifetime } from '../../identity/x509/lifetime.ts';
 import { listed } from './listed.ts';
 

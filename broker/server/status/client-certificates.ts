@@ -1,8 +1,8 @@
 /** Remembers the long-lived certificates that clients connect with, until each is replaced or dismissed. */
 
+import { SerialWork } from '../../base/serial-work.ts';
 import type { Alarm } from '../../common/alarms/alarm.ts';
 import { replaceFile } from '../../common/fs/replace-file.ts';
-import { SerialWork } from '../../common/serial-work.ts';
 import { loadStateFile } from '../../common/state-files/load.ts';
 import { statePath } from '../../common/state-files/names.ts';
 import { STATE_FILES } from '../../common/state-files/table.ts';

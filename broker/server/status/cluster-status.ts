@@ -3,9 +3,9 @@
 import { z } from 'zod';
 import type { PolicySet } from '../../../policy/decision.ts';
 import { formatDuration } from '../../../policy/names/duration.ts';
+import type { Remedy, Step } from '../../base/remedy.ts';
 import type { Alarm } from '../../common/alarms/alarm.ts';
 import { SUSPECTS } from '../../common/alarms/causes.ts';
-import type { Remedy, Step } from '../../common/alarms/remedy.ts';
 import type { ClusterMetrics } from '../../common/telemetry/metric-table.ts';
 import { VERSION } from '../../common/telemetry/version.ts';
 import type { BrokerStatus } from '../../proto/gen/lastmile/v1/BrokerStatus.ts';

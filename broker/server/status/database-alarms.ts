@@ -1,8 +1,8 @@
 /** Raises the alarms about the shared database: why this broker cannot write to it, and what it may lose. */
 
+import { lastmileLine } from '../../base/command-hint.ts';
+import type { Remedy, Step } from '../../base/remedy.ts';
 import type { Alarm } from '../../common/alarms/alarm.ts';
-import type { Remedy, Step } from '../../common/alarms/remedy.ts';
-import { lastmileLine } from '../../common/command-hint.ts';
 import type { Cluster, DatabaseTrouble } from '../../state/cluster/cluster.ts';
 import type { DatabaseCondition } from '../../state/cluster/journal.ts';
 import type { Obstacle } from '../../state/cluster/obstacle.ts';

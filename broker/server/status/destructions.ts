@@ -1,8 +1,8 @@
 /** Raises alarms for destructions that are blocked. */
 
+import { lastmileLine } from '../../base/command-hint.ts';
+import type { Step } from '../../base/remedy.ts';
 import type { Alarm } from '../../common/alarms/alarm.ts';
-import type { Step } from '../../common/alarms/remedy.ts';
-import { lastmileLine } from '../../common/command-hint.ts';
 import type { Blocker } from '../../keys/blockers/blocker.ts';
 import { blockerAlarms } from '../../keys/blockers/blocker-alarms.ts';
 import type { BlockedTask } from '../../keys/blockers/blocker-remedies.ts';

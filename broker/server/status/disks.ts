@@ -4,9 +4,9 @@ import type { StatsFs } from 'node:fs';
 import { stat, statfs } from 'node:fs/promises';
 import { dirname } from 'node:path';
 import { DEFAULT_LIMITS } from '../../audit/options.ts';
+import { messageOf } from '../../base/unknown.ts';
 import { type Alarm, alarm } from '../../common/alarms/alarm.ts';
 import { SUSPECTS } from '../../common/alarms/causes.ts';
-import { messageOf } from '../../common/unknown.ts';
 
 const MIB = 1024 * 1024;
 /** Four times the reserve, below which the broker stops auditing denials. LastmileDiskFilling has this number too. */

@@ -1,9 +1,9 @@
 /** Warns when the log key cannot sign checkpoints. Entries are still written, so nothing else reveals it. */
 
 import { mustBeNamed } from '../../../hsm-adapters/profiles/token-profile.ts';
+import { type CommandLine, lastmileLine } from '../../base/command-hint.ts';
+import type { Remedy, Step } from '../../base/remedy.ts';
 import { type Alarm, alarm } from '../../common/alarms/alarm.ts';
-import type { Remedy, Step } from '../../common/alarms/remedy.ts';
-import { type CommandLine, lastmileLine } from '../../common/command-hint.ts';
 import type { KeyCatalog, KeyVersion } from '../../keys/key-catalog.ts';
 import { isLost, replicasOf } from '../../keys/replicas.ts';
 import { isLoggedIn, type TokenKeys } from '../../keys/token-keys.ts';

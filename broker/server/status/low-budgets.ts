@@ -1,9 +1,9 @@
 /** Warns before a budget is exhausted. */
 
+import { lastmileLine } from '../../base/command-hint.ts';
+import type { Remedy } from '../../base/remedy.ts';
+import { messageOf } from '../../base/unknown.ts';
 import { type Alarm, alarm } from '../../common/alarms/alarm.ts';
-import type { Remedy } from '../../common/alarms/remedy.ts';
-import { lastmileLine } from '../../common/command-hint.ts';
-import { messageOf } from '../../common/unknown.ts';
 import type { BudgetSurvey } from '../../keyuse/enforcement/rate-limits/budget-survey.ts';
 
 const LIMITS = 'policy:rules[].limits';

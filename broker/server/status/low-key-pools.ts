@@ -1,8 +1,8 @@
 /** Warns before a key pool is empty. */
 
 import type { PolicySet } from '../../../policy/decision.ts';
+import { type CommandLine, lastmileLine, withOptions } from '../../base/command-hint.ts';
 import { type Alarm, alarm } from '../../common/alarms/alarm.ts';
-import { type CommandLine, lastmileLine, withOptions } from '../../common/command-hint.ts';
 import type { KeyCatalog } from '../../keys/key-catalog.ts';
 import type { KeyPools, PoolSummary } from '../../keys/pools/key-pools.ts';
 import { listed } from './listed.ts';

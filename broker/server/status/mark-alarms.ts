@@ -1,9 +1,9 @@
 /** Summarises the operations that each token fails, for `status` and the metrics. */
 
 import type { TokenAdapter } from '../../../hsm-adapters/adapter.ts';
+import { lastmileLine } from '../../base/command-hint.ts';
+import type { Remedy } from '../../base/remedy.ts';
 import { type Alarm, alarm, type StoredMark } from '../../common/alarms/alarm.ts';
-import type { Remedy } from '../../common/alarms/remedy.ts';
-import { lastmileLine } from '../../common/command-hint.ts';
 import type { Mark, TokenMarks } from '../../keys/tokens/token-marks.ts';
 
 /** Counts the marked versions by operation and algorithm, such as `encrypt A256GCM`. */

@@ -1,9 +1,9 @@
 /** Raises the alarms about the other members of the cluster: their heartbeats, their clocks and their misconduct. */
 
+import { lastmileLine } from '../../base/command-hint.ts';
+import type { Remedy } from '../../base/remedy.ts';
 import type { Alarm } from '../../common/alarms/alarm.ts';
 import { SUSPECTS } from '../../common/alarms/causes.ts';
-import type { Remedy } from '../../common/alarms/remedy.ts';
-import { lastmileLine } from '../../common/command-hint.ts';
 import type { Cluster, Peer } from '../../state/cluster/cluster.ts';
 import { removalStep } from '../../state/cluster/remedies.ts';
 import { clusterAlarm } from './cluster-alarm.ts';

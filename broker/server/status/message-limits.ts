@@ -6,8 +6,8 @@
 
 import { profileOf } from '../../../hsm-adapters/profiles/token-profile.ts';
 import type { CertificateProfile } from '../../../policy/decision.ts';
+import { lastmileLine } from '../../base/command-hint.ts';
 import { type Alarm, alarm } from '../../common/alarms/alarm.ts';
-import { lastmileLine } from '../../common/command-hint.ts';
 import type { KeyCatalog, KeyVersion } from '../../keys/key-catalog.ts';
 import { isInService } from '../../keys/key-state.ts';
 import type { TokenKeys } from '../../keys/token-keys.ts';

@@ -3,9 +3,9 @@
 import type { TokenConfig } from '../../../hsm-adapters/adapter.ts';
 import { hasSharedLogin } from '../../../hsm-adapters/profiles/token-profile.ts';
 import { isInCustody } from '../../../hsm-adapters/supervisor/pin-custody.ts';
+import { lastmileLine } from '../../base/command-hint.ts';
+import type { Remedy, Step } from '../../base/remedy.ts';
 import { type Alarm, alarm } from '../../common/alarms/alarm.ts';
-import type { Remedy, Step } from '../../common/alarms/remedy.ts';
-import { lastmileLine } from '../../common/command-hint.ts';
 import type { ScheduleClock } from '../../common/schedule-clock.ts';
 import type { PinAge } from '../../keys/tokens/pin-age/pin-dates.ts';
 

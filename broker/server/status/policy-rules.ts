@@ -3,10 +3,10 @@
 import type { TenantOverlap } from '../../../policy/decide/tenant-overlaps.ts';
 import type { PolicySet } from '../../../policy/decision.ts';
 import { formatSourceIssue, type SourceIssue } from '../../../policy/source/source-issue.ts';
+import { lastmileLine } from '../../base/command-hint.ts';
+import type { Remedy } from '../../base/remedy.ts';
+import { messageOf } from '../../base/unknown.ts';
 import { type Alarm, alarm } from '../../common/alarms/alarm.ts';
-import type { Remedy } from '../../common/alarms/remedy.ts';
-import { lastmileLine } from '../../common/command-hint.ts';
-import { messageOf } from '../../common/unknown.ts';
 import { outdatedMessage, type ToleratedFindings } from '../policy/first-findings.ts';
 import type { PolicyHolder } from '../policy/policy-holder.ts';
 

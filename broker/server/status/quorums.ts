@@ -3,9 +3,9 @@
 import type { PolicySet } from '../../../policy/decision.ts';
 import type { Approver } from '../../../policy/quorum.ts';
 import { branchesOf, nearestBranch, seatCount } from '../../../policy/rule/seats.ts';
+import { type CommandLine, lastmileLine } from '../../base/command-hint.ts';
+import type { Remedy } from '../../base/remedy.ts';
 import { type Alarm, alarm } from '../../common/alarms/alarm.ts';
-import type { Remedy } from '../../common/alarms/remedy.ts';
-import { type CommandLine, lastmileLine } from '../../common/command-hint.ts';
 import type { Freezes } from '../../state/freezes.ts';
 
 const MAX_LISTED = 8;

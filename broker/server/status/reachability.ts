@@ -1,9 +1,9 @@
 /** Finds the reasons why no workload can connect to a running broker. */
 
 import type { X509Certificate } from 'node:crypto';
+import { lastmileLine } from '../../base/command-hint.ts';
+import type { Step } from '../../base/remedy.ts';
 import { alarm } from '../../common/alarms/alarm.ts';
-import type { Step } from '../../common/alarms/remedy.ts';
-import { lastmileLine } from '../../common/command-hint.ts';
 import { isValidAt } from '../../identity/x509/lifetime.ts';
 import { pathOfLeaf } from '../../identity/x509/server-certificate.ts';
 import { REPLACE_FILE } from '../reload/trust-alarms.ts';

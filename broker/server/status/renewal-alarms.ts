@@ -1,9 +1,9 @@
 /** Describes the lines of renewals that have stopped or expired, and a missing renewal CA. */
 
 import { RENEWAL_CA_KEY } from '../../../policy/names/key-name.ts';
+import { lastmileLine } from '../../base/command-hint.ts';
+import type { Step } from '../../base/remedy.ts';
 import { type Alarm, alarm } from '../../common/alarms/alarm.ts';
-import type { Step } from '../../common/alarms/remedy.ts';
-import { lastmileLine } from '../../common/command-hint.ts';
 import type { LineStatus } from '../../keyuse/renewal/line-monitor.ts';
 
 const SHOWN = 5;

@@ -1,9 +1,9 @@
 /** Raises an alarm for key versions on a token outside their allowed regions. */
 
 import { mustBeNamed } from '../../../hsm-adapters/profiles/token-profile.ts';
+import { lastmileLine } from '../../base/command-hint.ts';
+import type { Step } from '../../base/remedy.ts';
 import { type Alarm, alarm } from '../../common/alarms/alarm.ts';
-import type { Step } from '../../common/alarms/remedy.ts';
-import { lastmileLine } from '../../common/command-hint.ts';
 import type { KeyCatalog, KeyVersion } from '../../keys/key-catalog.ts';
 import { isDestroyedOrDestroying } from '../../keys/key-state.ts';
 import type { TokenKeys } from '../../keys/token-keys.ts';

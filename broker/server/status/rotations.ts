@@ -1,7 +1,7 @@
 /** Raises alarms for key rotations that are blocked or waiting for clients. */
 
+import { lastmileLine } from '../../base/command-hint.ts';
 import type { Alarm } from '../../common/alarms/alarm.ts';
-import { lastmileLine } from '../../common/command-hint.ts';
 import { blockerAlarms } from '../../keys/blockers/blocker-alarms.ts';
 import type { Rotations } from '../../keys/rotation/key-rotation.ts';
 import { blockedRotation } from '../../keys/rotation/rotation-state.ts';

@@ -1,10 +1,10 @@
 /** Decides whether the broker can serve key use, for `status`, health checks, metrics and readiness alike. */
 
 import type { TokenAdapter } from '../../../hsm-adapters/adapter.ts';
+import { lastmileLine } from '../../base/command-hint.ts';
+import type { Step } from '../../base/remedy.ts';
 import { type Alarm, alarm } from '../../common/alarms/alarm.ts';
 import { SUSPECTS } from '../../common/alarms/causes.ts';
-import type { Step } from '../../common/alarms/remedy.ts';
-import { lastmileLine } from '../../common/command-hint.ts';
 
 export const SHUTTING_DOWN = 'the broker is shutting down';
 const NO_USABLE_KEY = "no token can use any of the workloads' keys";

@@ -3,8 +3,8 @@
 import { accessSync, constants } from 'node:fs';
 import { dirname } from 'node:path';
 import type { ChildUser } from '../../../hsm-adapters/processes/child-process.ts';
+import { shellPath } from '../../base/command-hint.ts';
 import { type Alarm, alarm } from '../../common/alarms/alarm.ts';
-import { shellPath } from '../../common/command-hint.ts';
 import type { LastmileConfig } from '../config/config.ts';
 
 /** @param workers the users of the token workers, which are undefined if they run as the broker's own */

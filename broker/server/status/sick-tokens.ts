@@ -1,9 +1,9 @@
 /** Raises alarms for tokens that report no error, but are too slow to use, disagree with each other or may have answered wrongly. */
 
 import type { TokenAdapter } from '../../../hsm-adapters/adapter.ts';
+import { lastmileLine } from '../../base/command-hint.ts';
+import type { Remedy } from '../../base/remedy.ts';
 import { type Alarm, alarm } from '../../common/alarms/alarm.ts';
-import type { Remedy } from '../../common/alarms/remedy.ts';
-import { lastmileLine } from '../../common/command-hint.ts';
 import type { KeyCatalog, KeyVersion } from '../../keys/key-catalog.ts';
 import { needsToken } from '../../keys/replicas.ts';
 import type { MacDisagreement } from '../../keys/tokens/mac-disagreements.ts';

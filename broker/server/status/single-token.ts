@@ -2,9 +2,9 @@
 
 import { isLogKeyName } from '../../../policy/names/key-name.ts';
 import { isPoolKeyName } from '../../../policy/names/pool-key-name.ts';
+import { lastmileLine } from '../../base/command-hint.ts';
+import type { Step } from '../../base/remedy.ts';
 import { type Alarm, alarm } from '../../common/alarms/alarm.ts';
-import type { Step } from '../../common/alarms/remedy.ts';
-import { lastmileLine } from '../../common/command-hint.ts';
 import type { KeyCatalog, KeyVersion } from '../../keys/key-catalog.ts';
 import type { TokenKeys } from '../../keys/token-keys.ts';
 import { preparedVersion } from '../../keys/tokens/readmission.ts';

@@ -1,8 +1,8 @@
 /** Finds the scheduled rotations and destructions that are overdue, held or dated in the future. */
 
 import type { KeyPolicy } from '../../../policy/decision.ts';
+import { lastmileLine } from '../../base/command-hint.ts';
 import type { Alarm } from '../../common/alarms/alarm.ts';
-import { lastmileLine } from '../../common/command-hint.ts';
 import { isFutureDated } from '../../common/schedule-clock.ts';
 import { type Blocker, UNCERTAIN_CLOCK } from '../../keys/blockers/blocker.ts';
 import { blockerAlarms } from '../../keys/blockers/blocker-alarms.ts';

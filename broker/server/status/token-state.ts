@@ -2,11 +2,11 @@
 
 import type { TokenAdapter } from '../../../hsm-adapters/adapter.ts';
 import { reportedCustody } from '../../../hsm-adapters/profiles/software-modules.ts';
+import { lastmileLine } from '../../base/command-hint.ts';
+import type { Remedy } from '../../base/remedy.ts';
 import { type Alarm, alarm } from '../../common/alarms/alarm.ts';
 import { SUSPECTS } from '../../common/alarms/causes.ts';
 import type { AlarmId } from '../../common/alarms/kinds/table.ts';
-import type { Remedy } from '../../common/alarms/remedy.ts';
-import { lastmileLine } from '../../common/command-hint.ts';
 import { listed } from './listed.ts';
 
 const BLOCKS = {

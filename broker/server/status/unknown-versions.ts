@@ -1,9 +1,9 @@
 /** Raises alarms for key versions that the tokens have and the catalog lacks, and for the keys that they hold. */
 
 import { isLogKeyName } from '../../../policy/names/key-name.ts';
+import { lastmileLine } from '../../base/command-hint.ts';
+import type { Step } from '../../base/remedy.ts';
 import { type Alarm, alarm } from '../../common/alarms/alarm.ts';
-import type { Step } from '../../common/alarms/remedy.ts';
-import { lastmileLine } from '../../common/command-hint.ts';
 import type { KeyVersion } from '../../keys/key-catalog.ts';
 import { holdSteps } from '../../keys/key-hold.ts';
 import type { UnknownVersions } from '../../keys/unknown/unknown-versions.ts';

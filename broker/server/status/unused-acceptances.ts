@@ -1,7 +1,7 @@
 /** Reports the entries of `accepted_risks` that cover nothing, and would therefore hide the return of their risk. */
 
+import { lastmileLine } from '../../base/command-hint.ts';
 import { type Alarm, alarm } from '../../common/alarms/alarm.ts';
-import { lastmileLine } from '../../common/command-hint.ts';
 import { ACCEPTED_RISKS, type AcceptedRisks, BROKER_RISKS, TOKEN_RISKS } from '../config/accepted-risks.ts';
 
 /** A recent backup does not end the risk of `backup-old`: it may be the only one, taken before an upgrade. */

@@ -3,9 +3,9 @@
 import { profileOf } from '../../../hsm-adapters/profiles/token-profile.ts';
 import type { PolicySet } from '../../../policy/decision.ts';
 import { isReservedKeyName } from '../../../policy/names/key-name.ts';
+import { lastmileLine } from '../../base/command-hint.ts';
+import type { Remedy, Step } from '../../base/remedy.ts';
 import { type Alarm, alarm } from '../../common/alarms/alarm.ts';
-import type { Remedy, Step } from '../../common/alarms/remedy.ts';
-import { lastmileLine } from '../../common/command-hint.ts';
 import { MAX_JWKS_KEYS } from '../../identity/jwt/jwks.ts';
 import type { KeyVersion } from '../../keys/key-catalog.ts';
 import { isVerifying, type PublishedKey, publishedKeys } from '../../keys/publication/key-set.ts';

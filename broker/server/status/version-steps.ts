@@ -1,7 +1,7 @@
 /** Builds the steps that the remedies for lost and misplaced key versions share. */
 
-import type { Step } from '../../common/alarms/remedy.ts';
-import { lastmileLine } from '../../common/command-hint.ts';
+import { lastmileLine } from '../../base/command-hint.ts';
+import type { Step } from '../../base/remedy.ts';
 import type { KeyVersion } from '../../keys/key-catalog.ts';
 
 const MAX_WITH_COMMANDS = 4;

@@ -2,9 +2,9 @@
 
 import { firstEntries } from '../../audit/query/queries.ts';
 import type { LogReader } from '../../audit/reader/log-reader.ts';
+import { lastmileLine } from '../../base/command-hint.ts';
+import type { Remedy } from '../../base/remedy.ts';
 import { type Alarm, alarm } from '../../common/alarms/alarm.ts';
-import type { Remedy } from '../../common/alarms/remedy.ts';
-import { lastmileLine } from '../../common/command-hint.ts';
 import type { RequestCounter } from '../../common/telemetry/request-counter.ts';
 
 const DESCRIPTIONS = {

@@ -2,8 +2,8 @@
 
 import type { LoginLedger } from '../../../hsm-adapters/supervisor/login-ledger.ts';
 import type { Sequencer } from '../../audit/sequencer.ts';
-import { SerialWork } from '../../common/serial-work.ts';
-import { messageOf } from '../../common/unknown.ts';
+import { SerialWork } from '../../base/serial-work.ts';
+import { messageOf } from '../../base/unknown.ts';
 import type { EncryptionStore } from '../../state/tables/encryption-rows.ts';
 import type { Peer } from './link.ts';
 import type { PeerMessages } from './messages.ts';

@@ -5,9 +5,9 @@
  */
 
 import { startProcess } from '../../../hsm-adapters/processes/start-process.ts';
-import { commandName } from '../../common/command-hint.ts';
+import { commandName } from '../../base/command-hint.ts';
+import { messageOf } from '../../base/unknown.ts';
 import type { Log } from '../../common/telemetry/log.ts';
-import { messageOf } from '../../common/unknown.ts';
 import { HEAP_ENVIRONMENT, missingHeapFlags } from '../process/heap-flags.ts';
 import { closeSockets, type Sockets } from '../process/sockets.ts';
 import type { Notify } from '../process/systemd.ts';

@@ -1,7 +1,7 @@
 /** Lists the certificates that this broker depends on or has seen in use, and that someone must replace soon. */
 
+import { lastmile } from '../../base/command-hint.ts';
 import { alarmText } from '../../common/alarms/alarm.ts';
-import { lastmile } from '../../common/command-hint.ts';
 import { isOverdue, isShortLived, OVERDUE_FRACTION } from '../../identity/x509/lifetime.ts';
 import type { DueCertificate__Output as DueCertificate } from '../../proto/gen/lastmile/v1/DueCertificate.ts';
 import { issuerRemainingRatio, issuerValidityPeriods, issuerWarnings } from '../policy/issuer-validity.ts';

@@ -3,12 +3,12 @@
 import { isServing, type TokenAdapter } from '../../../hsm-adapters/adapter.ts';
 import { auditedBrokerChange } from '../../audit/entry/audited-change.ts';
 import type { Sequencer } from '../../audit/sequencer.ts';
-import type { Remedy } from '../../common/alarms/remedy.ts';
-import { commandName, lastmileLine } from '../../common/command-hint.ts';
+import { commandName, lastmileLine } from '../../base/command-hint.ts';
+import type { Remedy } from '../../base/remedy.ts';
+import { SerialWork } from '../../base/serial-work.ts';
+import { messageOf } from '../../base/unknown.ts';
 import { asFailure } from '../../common/errors/failure.ts';
-import { SerialWork } from '../../common/serial-work.ts';
 import type { Log } from '../../common/telemetry/log.ts';
-import { messageOf } from '../../common/unknown.ts';
 import type { KeyAdministration } from '../../keys/key-administration.ts';
 import { type KeyCatalog, settingsOf } from '../../keys/key-catalog.ts';
 import { verifierKeyOf } from '../../keys/log-key/log-signers.ts';

@@ -5,7 +5,7 @@ import { rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import { CHECKPOINT, TREE_HEAD } from '../../audit/publish/publisher.ts';
 import type { Sequencer } from '../../audit/sequencer.ts';
-import { lastmile } from '../../common/command-hint.ts';
+import { lastmile } from '../../base/command-hint.ts';
 import { replaceFile } from '../../common/fs/replace-file.ts';
 import { statePath } from '../../common/state-files/names.ts';
 import type { Log } from '../../common/telemetry/log.ts';

@@ -2,9 +2,9 @@
 
 import type { StateSnapshots } from '../../api/control/broker-service.ts';
 import type { Sequencer } from '../../audit/sequencer.ts';
+import { lastmile } from '../../base/command-hint.ts';
 import type { Alarm } from '../../common/alarms/alarm.ts';
 import { warningsOf } from '../../common/alarms/alarm.ts';
-import { lastmile } from '../../common/command-hint.ts';
 import type { Log } from '../../common/telemetry/log.ts';
 import type { EncryptionCounter } from '../../keys/gcm-limits.ts';
 import type { Cluster, ClusterRepair } from '../../state/cluster/cluster.ts';

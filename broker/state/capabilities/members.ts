@@ -1,7 +1,7 @@
 /** Announces this build's capabilities to the cluster, and finds the members that are too old for one. */
 
 import type { LoadedPolicy } from '../../../policy/load/load.ts';
-import { commandName } from '../../common/command-hint.ts';
+import { commandName } from '../../base/command-hint.ts';
 import { Failure } from '../../common/errors/failure.ts';
 import type { Cluster, Peer } from '../cluster/cluster.ts';
 import type { Obstacle } from '../cluster/obstacle.ts';

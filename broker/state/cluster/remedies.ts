@@ -1,7 +1,7 @@
 /** Builds a member's refusals to start, and the steps that they share with the cluster's alarms. */
 
-import type { Step } from '../../common/alarms/remedy.ts';
-import { lastmileLine } from '../../common/command-hint.ts';
+import { lastmileLine } from '../../base/command-hint.ts';
+import type { Step } from '../../base/remedy.ts';
 import { acceptLogStep, StartRefusal } from '../start-refusal.ts';
 
 export const REPLACEMENT_RUNBOOK = 'docs/runbooks/broker-lost.md';

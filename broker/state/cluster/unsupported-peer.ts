@@ -1,7 +1,7 @@
 /** Recognises a running member whose release is outside this build's window. */
 
 import { z } from 'zod';
-import type { Remedy } from '../../common/alarms/remedy.ts';
+import type { Remedy } from '../../base/remedy.ts';
 import { outsideWindow, SKIP_A_RELEASE } from '../../common/telemetry/release-window.ts';
 import type { Peer } from './cluster.ts';
 

@@ -7,7 +7,7 @@
 import { rm, writeFile } from 'node:fs/promises';
 import { backup, type DatabaseSync, type StatementSync } from 'node:sqlite';
 import { redactPinCommand } from '../../../hsm-adapters/pin-command-name.ts';
-import { commandName } from '../../common/command-hint.ts';
+import { commandName } from '../../base/command-hint.ts';
 import { type DatabaseIdentity, ForeignDatabaseError, headerOf } from '../../common/fs/database-identity.ts';
 import { describeDatabaseError, openPrivateDatabase } from '../../common/fs/private-database.ts';
 import { VERSION } from '../../common/telemetry/version.ts';

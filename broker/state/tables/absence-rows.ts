@@ -1,6 +1,6 @@
 /** Stores the members that a majority went on without after a failover. Each may hold records that the database lost. */
 
-import { lastmile } from '../../common/command-hint.ts';
+import { lastmile } from '../../base/command-hint.ts';
 import { Failure } from '../../common/errors/failure.ts';
 import type { StateStore } from '../sqlite/database.ts';
 

@@ -3,7 +3,7 @@
  * have no port: each broker checks its own log against them before any remote store is available.
  */
 
-import { commandName } from '../../common/command-hint.ts';
+import { commandName } from '../../base/command-hint.ts';
 import { StateError, type StateStore } from '../sqlite/database.ts';
 
 export class LogRows {

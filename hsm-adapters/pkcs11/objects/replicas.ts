@@ -1,6 +1,6 @@
 /** Replicates a key by generating it on one token and wrapping it for each of the others. */
 
-import { commandName } from '../../../broker/common/command-hint.ts';
+import { commandName } from '../../../broker/base/command-hint.ts';
 import { AdapterError, type NewObject, type ObjectAttributes, type WrappedReplica } from '../../adapter.ts';
 import type { KeySpec } from '../../algorithms.ts';
 import type { AsyncCryptoki } from '../cryptoki/async-cryptoki.ts';

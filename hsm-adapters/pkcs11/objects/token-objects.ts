@@ -1,6 +1,6 @@
 /** Reads and creates objects on one token, and rolls back failed creations. */
 
-import { commandName } from '../../../broker/common/command-hint.ts';
+import { commandName } from '../../../broker/base/command-hint.ts';
 import { AdapterError, type NewObject, type ObjectAttributes } from '../../adapter.ts';
 import { ALGORITHMS, specFor } from '../../algorithms.ts';
 import { DOCTOR_HINT } from '../../profiles/doctor-hint.ts';

@@ -1,7 +1,7 @@
 /** Reads the PIN and calls C_Login, with no PIN retries. */
 
 import fs from 'node:fs';
-import { decodeKeepingLineEnds, InputFileError } from '../../../broker/common/text/decode.ts';
+import { decodeKeepingLineEnds, InputFileError } from '../../../broker/base/decode.ts';
 import type { PinInput } from '../../protocol/worker-frames.ts';
 import { ckr, ckrName } from '../cryptoki/ckr.ts';
 import { ckrText } from '../cryptoki/ckr-text.ts';

@@ -1,7 +1,7 @@
 /** Binds keys and reads objects on pool sessions, in parallel with key use and administration. */
 
 import { isDeepStrictEqual } from 'node:util';
-import { SerialWork } from '../../../broker/common/serial-work.ts';
+import { SerialWork } from '../../../broker/base/serial-work.ts';
 import { AdapterError, type ObjectAttributes, type ObjectPage, type ObjectQuery } from '../../adapter.ts';
 import { CkrError, type ObjectHandle, type SessionHandle } from '../cryptoki/cryptoki.ts';
 import { Turns } from '../cryptoki/turns.ts';

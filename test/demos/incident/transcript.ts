@@ -1,6 +1,6 @@
 /** Prints the demo's steps with their times, and runs and shows the operator's commands. */
 
-import { shellWord } from '../../../broker/common/command-hint.ts';
+import { shellWord } from '../../../broker/base/command-hint.ts';
 import { onTerminal } from '../../fakes/commands/terminal.ts';
 import { runLastmile } from '../../fakes/instance/instance.ts';
 import type { At } from '../../fakes/instance/instance-clients.ts';

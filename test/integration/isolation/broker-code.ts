@@ -22,7 +22,7 @@ export const ALWAYS: BrokerCode = {
       'notification protocol parent/egress-alarms parent/sinks/sink-alarms parent/sinks/sinks',
     ),
     ...under('broker/api/gateway/', 'protocol refusal parent/'),
-    ...under('broker/', 'approvals/ audit/ common/ identity/ keys/ keyuse/ proto/ state/'),
+    ...under('broker/', 'approvals/ audit/ base/ common/ identity/ keys/ keyuse/ proto/ state/'),
     // The workload listener derives the renewal CA's roots from the key catalog, without waiting.
     ...under(
       'broker/keyuse/certificates/issuance/',

@@ -2,11 +2,11 @@
 
 import { hash } from 'node:crypto';
 import { leafHash } from '../../../audit/tlog/hash.ts';
+import { SerialWork } from '../../../base/serial-work.ts';
+import { messageOf } from '../../../base/unknown.ts';
 import type { TpmOptions } from '../../../client/identity/tpm.ts';
 import { Failure } from '../../../common/errors/failure.ts';
 import { optionalCode } from '../../../common/optional-code.ts';
-import { SerialWork } from '../../../common/serial-work.ts';
-import { messageOf } from '../../../common/unknown.ts';
 import { BROKER_NONCE_BYTES, brokerBinding, tlsKeyDigest } from '../../../proto/broker-evidence.ts';
 import type { AttestBrokerRequest__Output as Request } from '../../../proto/gen/lastmile/v1/AttestBrokerRequest.ts';
 import type { HardwareKind } from '../../../proto/hardware-kinds.ts';

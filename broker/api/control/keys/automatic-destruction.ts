@@ -3,7 +3,7 @@
 import type { ChangeApprovals, ChangeRequirement } from '../../../approvals/governed-change.ts';
 import { auditedChange } from '../../../audit/entry/audited-change.ts';
 import type { AuditLog, EntryValue } from '../../../audit/entry/entry.ts';
-import { commandName } from '../../../common/command-hint.ts';
+import { commandName } from '../../../base/command-hint.ts';
 import { Failure } from '../../../common/errors/failure.ts';
 import { Blocked } from '../../../keys/blockers/blocker.ts';
 import type { Destructions } from '../../../keys/destruction/destructions.ts';

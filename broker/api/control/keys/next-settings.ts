@@ -2,7 +2,7 @@
 
 import { canonicalAlgorithmName } from '../../../../hsm-adapters/algorithms.ts';
 import type { PolicySet } from '../../../../policy/decision.ts';
-import { lastmile } from '../../../common/command-hint.ts';
+import { lastmile } from '../../../base/command-hint.ts';
 import { Failure } from '../../../common/errors/failure.ts';
 import type { KeyConsumers } from '../../../keys/consumers/key-consumers.ts';
 import type { KeyAdministration } from '../../../keys/key-administration.ts';

@@ -5,7 +5,7 @@ import { requiredApprovalRules } from '../../../../policy/decide/rule-quorum.ts'
 import type { PolicySet } from '../../../../policy/decision.ts';
 import { parseInstant } from '../../../../policy/names/instant.ts';
 import type { Clearance } from '../../../approvals/governed-change.ts';
-import { commandName } from '../../../common/command-hint.ts';
+import { commandName } from '../../../base/command-hint.ts';
 import { Failure } from '../../../common/errors/failure.ts';
 import type { ForecastQuery, KeyForecast } from '../../../keys/rotation/bulk/forecast.ts';
 import type { RotationPlans } from '../../../keys/rotation/bulk/rotation-plans.ts';

@@ -1,7 +1,7 @@
 /** Implements the Admin RPCs that return a token to service in short, repeatable steps. */
 
 import type { AddAuditDetail } from '../../../audit/entry/audited-change.ts';
-import { lastmile } from '../../../common/command-hint.ts';
+import { lastmile } from '../../../base/command-hint.ts';
 import { toOperatorFailure } from '../../../common/errors/adapter-failure.ts';
 import { Failure } from '../../../common/errors/failure.ts';
 import { settingsOf } from '../../../keys/key-catalog.ts';

@@ -3,7 +3,7 @@
 import { isKeyName } from '../../../../policy/names/key-name.ts';
 import type { Clearance } from '../../../approvals/governed-change.ts';
 import type { AddAuditDetail } from '../../../audit/entry/audited-change.ts';
-import { commandName } from '../../../common/command-hint.ts';
+import { commandName } from '../../../base/command-hint.ts';
 import { Failure } from '../../../common/errors/failure.ts';
 import { sha256Text } from '../../../keys/algorithms.ts';
 import { type KeyVersion, settingsOf } from '../../../keys/key-catalog.ts';

@@ -5,7 +5,7 @@ import {
   dropPrivileges,
   readChildArguments,
 } from '../../../../hsm-adapters/processes/child-side.ts';
-import { InputFileError } from '../../../common/text/decode.ts';
+import { InputFileError } from '../../../base/decode.ts';
 import { readPemFileSync, readTextSync } from '../../../common/text/read-file.ts';
 import { type Notification, parseNotification } from '../notification.ts';
 import { type Destination, EgressFrame, type EgressProcessConfiguration } from '../protocol.ts';

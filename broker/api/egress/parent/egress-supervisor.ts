@@ -10,8 +10,8 @@ import {
 } from '../../../../hsm-adapters/processes/child-process.ts';
 import type { FrameChannel } from '../../../../hsm-adapters/processes/frame-channel.ts';
 import { egressFlags, entryUrl } from '../../../../hsm-adapters/processes/isolation.ts';
+import { messageOf } from '../../../base/unknown.ts';
 import type { Log } from '../../../common/telemetry/log.ts';
-import { messageOf } from '../../../common/unknown.ts';
 import { isUrgent, type Notification, parseNotification, serializeNotification } from '../notification.ts';
 import { EgressFrame, type EgressProcessConfiguration, type Outcome } from '../protocol.ts';
 import { type CallOptions, Calls } from './calls.ts';

@@ -1,9 +1,9 @@
 /** A bounded in-memory queue for one telemetry signal, sent through the egress process one request at a time. */
 
+import { lastmileLine } from '../../../base/command-hint.ts';
+import type { Remedy, Step } from '../../../base/remedy.ts';
 import { type Alarm, alarm } from '../../../common/alarms/alarm.ts';
-import type { Remedy, Step } from '../../../common/alarms/remedy.ts';
 import { backoffMs } from '../../../common/backoff.ts';
-import { lastmileLine } from '../../../common/command-hint.ts';
 import type { Log } from '../../../common/telemetry/log.ts';
 import type { OtlpOutcome, Signal } from '../otlp-protocol.ts';
 import { printable } from './egress-supervisor.ts';

@@ -1,7 +1,7 @@
 /** Receives the calls of the approvers' pages from a control gateway and sends one response to each. */
 
 import { MAX_FRAME_BYTES } from '../../../../hsm-adapters/processes/frame-channel.ts';
-import { commandName } from '../../../common/command-hint.ts';
+import { commandName } from '../../../base/command-hint.ts';
 import {
   MAX_PAGE_BODY_BYTES,
   PAGE_CALLS,

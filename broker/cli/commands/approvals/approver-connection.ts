@@ -1,7 +1,7 @@
 /** Connects the commands that only approvers may run. The usual advice after a denial, to get a role, would not help. */
 
+import { lastmile } from '../../../base/command-hint.ts';
 import { LastmileError } from '../../../client/transport/errors.ts';
-import { lastmile } from '../../../common/command-hint.ts';
 import { causeOf } from '../../../proto/causes.ts';
 import { CONTROL } from '../../runner/connections.ts';
 import { adviseOn } from '../../shared/failure.ts';

@@ -8,8 +8,8 @@ import {
 } from '../../../approvals/request/approval-request.ts';
 import { inlineContent } from '../../../approvals/request/inline-content.ts';
 import { isPending, missingContentText } from '../../../approvals/request/outcome-texts.ts';
+import { lastmile } from '../../../base/command-hint.ts';
 import type { ControlClient } from '../../../client/control-client.ts';
-import { lastmile } from '../../../common/command-hint.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import { readFileBytes, readInput } from '../../input/files.ts';
 import { formatList, listedIn, MAX_LIST_FILE_BYTES } from '../../input/release-files.ts';

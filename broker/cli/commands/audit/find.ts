@@ -3,7 +3,7 @@
 import type { Command } from 'commander';
 import { distinctGaps, type Gap, unreadGaps } from '../../../audit/history/verdict.ts';
 import type { Coverage } from '../../../audit/query/queries.ts';
-import { lastmile } from '../../../common/command-hint.ts';
+import { lastmile } from '../../../base/command-hint.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import { LIST_OPTIONS } from '../../input/list.ts';
 import { timeOrAgo } from '../../input/time.ts';

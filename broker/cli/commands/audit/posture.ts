@@ -2,7 +2,7 @@
 
 import type { Command } from 'commander';
 import { messagesOf } from '../../../audit/history/verdict.ts';
-import { lastmile } from '../../../common/command-hint.ts';
+import { lastmile } from '../../../base/command-hint.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import { readTextFile } from '../../input/files.ts';
 import { ALSO, LIVE_HISTORY } from '../../investigation/query/open-history.ts';

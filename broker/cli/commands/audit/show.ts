@@ -10,7 +10,7 @@ import { leafHash } from '../../../audit/tlog/hash.ts';
 import { parseNote } from '../../../audit/tlog/note.ts';
 import { parseTlogProof } from '../../../audit/tlog/tlog-proof.ts';
 import { describeQuorumResult, type QuorumResult } from '../../../audit/tlog/witness/quorum.ts';
-import { lastmile } from '../../../common/command-hint.ts';
+import { lastmile } from '../../../base/command-hint.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import type { LoggedEntry__Output } from '../../../proto/gen/lastmile/v1/LoggedEntry.ts';
 import { count } from '../../input/arguments.ts';

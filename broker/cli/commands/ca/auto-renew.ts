@@ -2,8 +2,8 @@
 
 import { compileLoadedPolicy } from '../../../../policy/decide/compile.ts';
 import { RENEWAL_CA_KEY } from '../../../../policy/names/key-name.ts';
+import { commandName } from '../../../base/command-hint.ts';
 import type { ControlClient } from '../../../client/control-client.ts';
-import { commandName } from '../../../common/command-hint.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import { stepsText } from '../../broker-files/remaining-steps.ts';
 import { loadedPolicy } from '../../input/policy-file.ts';

@@ -3,7 +3,8 @@
 import { X509Certificate } from 'node:crypto';
 import { existsSync, globSync } from 'node:fs';
 import { basename, resolve } from 'node:path';
-import { lastmile } from '../../../common/command-hint.ts';
+import { lastmile } from '../../../base/command-hint.ts';
+import { messageOf } from '../../../base/unknown.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import { readTextSync } from '../../../common/text/read-file.ts';
 import {
@@ -12,7 +13,6 @@ import {
   resolveSecretPath,
   shownPath,
 } from '../../../common/text/secret-path.ts';
-import { messageOf } from '../../../common/unknown.ts';
 import type { LastmileConfig } from '../../../server/config/config.ts';
 import type { CliContext } from '../../shared/context.ts';
 import { spiffeIdIn } from './authority/identity-files.ts';

@@ -3,11 +3,11 @@
 import type { X509Certificate } from 'node:crypto';
 import { readFile } from 'node:fs/promises';
 import { setYamlValue } from '../../../../policy/source/edit.ts';
+import { lastmile } from '../../../base/command-hint.ts';
+import { decodeForEditing } from '../../../base/decode.ts';
 import type { ControlClient } from '../../../client/control-client.ts';
-import { lastmile } from '../../../common/command-hint.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import { replaceFile } from '../../../common/fs/replace-file.ts';
-import { decodeForEditing } from '../../../common/text/decode.ts';
 import { asAuthor } from '../../broker-files/policy-edit.ts';
 import type { CliContext } from '../../shared/context.ts';
 import { abridged, authorityOf, type Survey, unmovedLines } from './remote-holders.ts';

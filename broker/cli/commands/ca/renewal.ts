@@ -2,13 +2,13 @@
 
 import { createPublicKey, generateKeyPairSync, type KeyObject, X509Certificate } from 'node:crypto';
 import { existsSync } from 'node:fs';
+import { lastmile } from '../../../base/command-hint.ts';
+import { messageOf } from '../../../base/unknown.ts';
 import type { ControlClient } from '../../../client/control-client.ts';
 import { LastmileError } from '../../../client/transport/errors.ts';
-import { lastmile } from '../../../common/command-hint.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import { alternativeNamesOf } from '../../../common/text/alternative-names.ts';
 import { pemCertificates } from '../../../common/text/pem.ts';
-import { messageOf } from '../../../common/unknown.ts';
 import type { LastmileConfig } from '../../../server/config/config.ts';
 import type { Deployment } from '../../broker-files/deployment.ts';
 import { applyCommand } from '../../broker-files/overlay.ts';

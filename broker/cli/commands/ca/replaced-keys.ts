@@ -1,9 +1,9 @@
 /** Says how to end a key that `ca renew` has replaced, and tells the broker which stopped line the new key replaces. */
 
 import type { X509Certificate } from 'node:crypto';
+import { type CommandLine, lastmile, lastmileLine } from '../../../base/command-hint.ts';
+import { messageOf } from '../../../base/unknown.ts';
 import type { ControlClient } from '../../../client/control-client.ts';
-import { type CommandLine, lastmile, lastmileLine } from '../../../common/command-hint.ts';
-import { messageOf } from '../../../common/unknown.ts';
 import { credentialKeyOf } from '../../../identity/credential-key.ts';
 import { parseCertificate } from '../../../identity/x509/certificate.ts';
 import { originIn } from '../../../identity/x509/lineage.ts';

@@ -1,8 +1,8 @@
 /** Reads and replaces PEM at a place, which is a file, or a field of a client profile: `client/NAME.json#FIELD`. */
 
+import { decodeText } from '../../../base/decode.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import { replaceFile } from '../../../common/fs/replace-file.ts';
-import { decodeText } from '../../../common/text/decode.ts';
 import { readBytesSync, readTextSync } from '../../../common/text/read-file.ts';
 import { parseSecretJson, readPemSourceSync } from '../../../common/text/secret-path.ts';
 

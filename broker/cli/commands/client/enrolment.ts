@@ -4,7 +4,7 @@ import { readApproverKey } from '../../../../policy/load/approver-key.ts';
 import type { ApproverKey } from '../../../../policy/quorum.ts';
 import { NONE } from '../../../../policy/schema/quorum-schema.ts';
 import { formatYaml, type YamlPath } from '../../../../policy/source/edit.ts';
-import { lastmile } from '../../../common/command-hint.ts';
+import { lastmile } from '../../../base/command-hint.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import { passkeyFingerprint } from '../../../common/text/passkey-fingerprint.ts';
 import { type Instance, policyStep } from '../workload/instance.ts';

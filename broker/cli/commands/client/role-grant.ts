@@ -4,7 +4,7 @@ import { loadPolicy } from '../../../../policy/load/load.ts';
 import { ADMINISTRATORS_ROLE } from '../../../../policy/load/load-roles.ts';
 import { AUDITOR_METHODS, OPERATOR_METHODS } from '../../../../policy/schema/standard-roles.ts';
 import { formatYaml } from '../../../../policy/source/edit.ts';
-import { lastmile } from '../../../common/command-hint.ts';
+import { lastmile } from '../../../base/command-hint.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import { parseConfig } from '../../../server/config/config.ts';
 import { requireValidEdit } from '../../input/policy-file.ts';

@@ -7,7 +7,7 @@ import { logStartOf } from '../../../audit/query/log-start.ts';
 import { type FormerLog, firstEntries, type LogQueries } from '../../../audit/query/queries.ts';
 import { readPruned } from '../../../audit/tlog/pruned.ts';
 import { verifyLog } from '../../../audit/tlog/verify/verify-log.ts';
-import { lastmile } from '../../../common/command-hint.ts';
+import { lastmile } from '../../../base/command-hint.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import { FinalTotalsBuilder } from '../../../keys/cluster/final-totals.ts';
 import type { FinalLog, VersionTotals } from '../../../state/tables/final-log-rows.ts';

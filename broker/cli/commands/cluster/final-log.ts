@@ -1,8 +1,8 @@
 /** Defines `lastmile cluster final-log`, which records a former member's audit log as final, or as lost. */
 
 import type { Command } from 'commander';
+import { lastmile } from '../../../base/command-hint.ts';
 import type { ControlClient } from '../../../client/control-client.ts';
-import { lastmile } from '../../../common/command-hint.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import type { VersionTotals } from '../../../state/tables/final-log-rows.ts';
 import { readVerifierKeys, verifierKeyOptions } from '../../input/verifier-key.ts';

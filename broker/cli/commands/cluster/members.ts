@@ -2,7 +2,7 @@
 
 import { resolve } from 'node:path';
 import type { Command } from 'commander';
-import { lastmile } from '../../../common/command-hint.ts';
+import { lastmile } from '../../../base/command-hint.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import type { AddClusterMemberResponse__Output } from '../../../proto/gen/lastmile/v1/AddClusterMemberResponse.ts';
 import type { ClusterMember__Output } from '../../../proto/gen/lastmile/v1/ClusterMember.ts';

@@ -5,7 +5,7 @@ import { rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import { isDeepStrictEqual } from 'node:util';
 import { parseYamlSource } from '../../../../policy/source/source.ts';
-import { lastmile, shellPath, shellWord } from '../../../common/command-hint.ts';
+import { lastmile, shellPath, shellWord } from '../../../base/command-hint.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import type { AddClusterMemberResponse__Output } from '../../../proto/gen/lastmile/v1/AddClusterMemberResponse.ts';
 import { readOverlay } from '../../broker-files/overlay.ts';

@@ -2,12 +2,12 @@
 
 import { createPrivateKey, X509Certificate } from 'node:crypto';
 import { PolicyError, type SourceIssue } from '../../../../policy/source/source-issue.ts';
+import { messageOf } from '../../../base/unknown.ts';
 import { warningsOf } from '../../../common/alarms/alarm.ts';
 import { missingFilesOf } from '../../../common/config/file-checks.ts';
 import type { ConfiguredPath } from '../../../common/config/paths.ts';
 import { pemCertificates, unusedSuffix } from '../../../common/text/pem.ts';
 import { readBytes, readPemFile, readText } from '../../../common/text/read-file.ts';
-import { messageOf } from '../../../common/unknown.ts';
 import { MAX_JWKS_BYTES, readJwks, type SkippedKey } from '../../../identity/jwt/jwks.ts';
 import { readServerCertificate } from '../../../identity/x509/server-certificate.ts';
 import {

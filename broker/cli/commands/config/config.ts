@@ -3,7 +3,7 @@
 import { existsSync } from 'node:fs';
 import { join, resolve } from 'node:path';
 import type { Command } from 'commander';
-import { commandName, lastmile } from '../../../common/command-hint.ts';
+import { commandName, lastmile } from '../../../base/command-hint.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import type { ConfigurationChange__Output } from '../../../proto/gen/lastmile/v1/ConfigurationChange.ts';
 import { readFileBytes } from '../../input/files.ts';

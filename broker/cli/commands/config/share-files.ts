@@ -1,7 +1,7 @@
 /** Implements `lastmile config share`, for files that another program than Lastmile has written. */
 
 import { statSync } from 'node:fs';
-import { shellPath } from '../../../common/command-hint.ts';
+import { shellPath } from '../../../base/command-hint.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import { shareExistingFiles } from '../../../common/fs/broker-files.ts';
 import { type LastmileConfig, parseConfig, readConfigBytes } from '../../../server/config/config.ts';

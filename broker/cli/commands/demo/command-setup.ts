@@ -1,7 +1,7 @@
 /** Tells the demo's user how to get the `lastmile` command in a second terminal. */
 
 import { fileURLToPath } from 'node:url';
-import { shellWord } from '../../../common/command-hint.ts';
+import { shellWord } from '../../../base/command-hint.ts';
 
 /**
  * Returns the shell lines that put `lastmile` on PATH. A package or a global installation needs none.

@@ -2,9 +2,9 @@
 
 import { createServer } from 'node:net';
 import { parseYamlSource } from '../../../../policy/source/source.ts';
+import { decodeForEditing } from '../../../base/decode.ts';
 import { formatAddress } from '../../../common/config/values.ts';
 import { replaceFile } from '../../../common/fs/replace-file.ts';
-import { decodeForEditing } from '../../../common/text/decode.ts';
 import { readBytes } from '../../../common/text/read-file.ts';
 import { loadConfig } from '../../../server/config/config.ts';
 import {

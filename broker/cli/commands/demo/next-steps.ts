@@ -8,7 +8,7 @@ import {
   lastmileLine,
   shellWord,
   withOptions,
-} from '../../../common/command-hint.ts';
+} from '../../../base/command-hint.ts';
 import { loadConfig } from '../../../server/config/config.ts';
 import { commandSetup } from './command-setup.ts';
 import { APPROVERS, KEYS, privateKeyFile, WORKLOAD } from './tour/cast.ts';

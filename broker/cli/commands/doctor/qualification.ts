@@ -6,7 +6,7 @@ import { withoutDoctorHint } from '../../../../hsm-adapters/profiles/doctor-hint
 import { isShortId, testKeyIdentifiers } from '../../../../hsm-adapters/profiles/identifiers.ts';
 import type { Profile } from '../../../../hsm-adapters/profiles/profile.ts';
 import type { TrialKey } from '../../../../hsm-adapters/protocol/doctor-frames.ts';
-import { messageOf } from '../../../common/unknown.ts';
+import { messageOf } from '../../../base/unknown.ts';
 import { kindOf } from '../../../keys/expected-attributes.ts';
 import type {
   DoctorLoad,

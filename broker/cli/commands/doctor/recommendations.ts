@@ -12,8 +12,8 @@ import { isSoftwareModule } from '../../../../hsm-adapters/profiles/software-mod
 import { suggestProfile } from '../../../../hsm-adapters/profiles/suggest.ts';
 import { toWritten } from '../../../../hsm-adapters/profiles/token-profile.ts';
 import type { Inventory, InventoryToken } from '../../../../hsm-adapters/protocol/doctor-frames.ts';
-import { type CommandLine, lastmileLine, withOptions } from '../../../common/command-hint.ts';
-import { isRecord } from '../../../common/unknown.ts';
+import { type CommandLine, lastmileLine, withOptions } from '../../../base/command-hint.ts';
+import { isRecord } from '../../../base/unknown.ts';
 import type { DoctorExamination, DoctorLoad } from '../../shared/doctor-report.ts';
 
 export interface TokenSettings {

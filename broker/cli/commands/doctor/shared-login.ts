@@ -3,9 +3,9 @@
 import { existsSync } from 'node:fs';
 import type { TokenConfig } from '../../../../hsm-adapters/adapter.ts';
 import { hasSharedLogin } from '../../../../hsm-adapters/profiles/token-profile.ts';
+import { messageOf } from '../../../base/unknown.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import { statePath } from '../../../common/state-files/names.ts';
-import { messageOf } from '../../../common/unknown.ts';
 import { StateStore } from '../../../state/sqlite/database.ts';
 
 /** A running broker locks its state. @throws CliError unless the state shows that no broker runs */

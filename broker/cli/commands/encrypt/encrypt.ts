@@ -1,9 +1,9 @@
 /** Defines `lastmile encrypt`, which encrypts small files on the token and uses envelope encryption for larger ones. */
 
 import type { Command } from 'commander';
+import { commandName } from '../../../base/command-hint.ts';
 import type { LastmileClient, LogPosition } from '../../../client/client.ts';
 import { sealEnvelope } from '../../../client/envelope/envelope.ts';
-import { commandName } from '../../../common/command-hint.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import { optionalVersion } from '../../input/arguments.ts';
 import { generateEnvelopeKey, ignoreTooLong } from '../../input/data-key.ts';

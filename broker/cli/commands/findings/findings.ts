@@ -2,8 +2,8 @@
 
 import type { Command } from 'commander';
 import { firstEntries } from '../../../audit/query/queries.ts';
+import { commandName, lastmile, lastmileLine } from '../../../base/command-hint.ts';
 import { advice, suggest, type Text } from '../../../common/advice.ts';
-import { commandName, lastmile, lastmileLine } from '../../../common/command-hint.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import { severityOf } from '../../../incident/anomaly/severity.ts';
 import type { AnomalyFinding__Output } from '../../../proto/gen/lastmile/v1/AnomalyFinding.ts';

@@ -1,7 +1,7 @@
 /** Words the steps that follow an open finding. */
 
+import { lastmileLine } from '../../../base/command-hint.ts';
 import { visibleCommand } from '../../../common/advice.ts';
-import { lastmileLine } from '../../../common/command-hint.ts';
 import { WRONG_NETWORK } from '../../../incident/anomaly/signals.ts';
 import type { AnomalyFinding__Output } from '../../../proto/gen/lastmile/v1/AnomalyFinding.ts';
 

@@ -1,7 +1,7 @@
 /** Stores, relaxes and lifts a workload's cut-off. */
 
 import { gapText } from '../../../audit/history/gap-advice.ts';
-import { commandName, lastmile } from '../../../common/command-hint.ts';
+import { commandName, lastmile } from '../../../base/command-hint.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import {
   CUT_OFF,

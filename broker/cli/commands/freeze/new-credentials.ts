@@ -6,7 +6,7 @@
 
 import { acceptAdvice, gapText } from '../../../audit/history/gap-advice.ts';
 import { type Gap, messagesOf, verdictOf } from '../../../audit/history/verdict.ts';
-import { lastmile } from '../../../common/command-hint.ts';
+import { lastmile } from '../../../base/command-hint.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import type { ListFreezesResponse__Output } from '../../../proto/gen/lastmile/v1/ListFreezesResponse.ts';
 import { type CutOff, cutOffsIn } from '../../../state/cut-offs.ts';

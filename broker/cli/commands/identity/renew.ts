@@ -1,15 +1,15 @@
 /** Implements `lastmile identity renew`, which a service's host runs every day. */
 
 import { createPublicKey, type KeyObject, X509Certificate } from 'node:crypto';
+import { commandName } from '../../../base/command-hint.ts';
+import { messageOf } from '../../../base/unknown.ts';
 import { openTransport } from '../../../client/identity/open.ts';
 import { LastmileError, type LastmileReason } from '../../../client/transport/errors.ts';
 import { loadSvid, type SvidFiles } from '../../../client/transport/svid.ts';
 import type { ConnectOptions } from '../../../client/transport/transport.ts';
 import { unaryMethod } from '../../../client/unary-method.ts';
-import { commandName } from '../../../common/command-hint.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import { isPemText } from '../../../common/text/secret-path.ts';
-import { messageOf } from '../../../common/unknown.ts';
 import type { RenewCertificateRequest } from '../../../proto/gen/lastmile/v1/RenewCertificateRequest.ts';
 import type { RenewCertificateResponse__Output as Renewal } from '../../../proto/gen/lastmile/v1/RenewCertificateResponse.ts';
 import { renewalSigningInput, signWithKey } from '../../../proto/key-signature.ts';

@@ -1,7 +1,7 @@
 /** Generates the script that runs the broker in a container with minimal mounts and capabilities. */
 
 import { dirname, join } from 'node:path';
-import { shellPath, shellWord } from '../../../common/command-hint.ts';
+import { shellPath, shellWord } from '../../../base/command-hint.ts';
 import { InitError } from '../../../server/instance/init-error.ts';
 import { type Platform, placePin, requireSafePaths } from './platform.ts';
 import { handOverSteps } from './shared-user.ts';

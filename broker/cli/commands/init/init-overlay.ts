@@ -2,15 +2,9 @@
 
 import { readdirSync, statSync } from 'node:fs';
 import { join, relative, resolve } from 'node:path';
-import {
-  commandName,
-  lastmileLine,
-  shellPath,
-  shellWord,
-  withOptions,
-} from '../../../common/command-hint.ts';
+import { commandName, lastmileLine, shellPath, shellWord, withOptions } from '../../../base/command-hint.ts';
+import { withJsonMistake } from '../../../base/pasted.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
-import { withJsonMistake } from '../../../common/text/pasted.ts';
 import type { LastmileConfig } from '../../../server/config/config.ts';
 import { readTextFile } from '../../input/files.ts';
 import type { CliContext } from '../../shared/context.ts';

@@ -3,7 +3,7 @@
 import { existsSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { parseYamlSource } from '../../../../policy/source/source.ts';
-import { lastmileLine, withOptions } from '../../../common/command-hint.ts';
+import { lastmileLine, withOptions } from '../../../base/command-hint.ts';
 import {
   configuredPathProblem,
   findUnsafeAncestor,

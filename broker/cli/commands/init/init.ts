@@ -3,8 +3,8 @@
 import { existsSync } from 'node:fs';
 import { join, resolve } from 'node:path';
 import type { Command } from 'commander';
+import { lastmileLine, withOptions } from '../../../base/command-hint.ts';
 import { developmentInstance } from '../../../client/default-instance.ts';
-import { lastmileLine, withOptions } from '../../../common/command-hint.ts';
 import { port } from '../../input/arguments.ts';
 import { instanceOption, jsonOption } from '../../shared/common-options.ts';
 import type { CliContext } from '../../shared/context.ts';

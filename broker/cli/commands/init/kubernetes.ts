@@ -3,7 +3,7 @@
 import { readdirSync, readFileSync } from 'node:fs';
 import { isIPv6 } from 'node:net';
 import { join } from 'node:path';
-import { shellPath } from '../../../common/command-hint.ts';
+import { shellPath } from '../../../base/command-hint.ts';
 import { WITHOUT_ROOT_PATCH } from '../../broker-files/overlay.ts';
 import { type Platform, requireSafePaths } from './platform.ts';
 import type { SharedUser } from './shared-user.ts';

@@ -7,7 +7,7 @@ import { createPrivateKey, generateKeyPairSync } from 'node:crypto';
 import { statSync } from 'node:fs';
 import { isIP } from 'node:net';
 import { resolve } from 'node:path';
-import { lastmileLine } from '../../../common/command-hint.ts';
+import { lastmileLine } from '../../../base/command-hint.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import { pemCertificates } from '../../../common/text/pem.ts';
 import { parseSecretJson } from '../../../common/text/secret-path.ts';

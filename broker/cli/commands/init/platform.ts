@@ -2,7 +2,7 @@
 
 import { existsSync } from 'node:fs';
 import { dirname, join } from 'node:path';
-import { shellPath } from '../../../common/command-hint.ts';
+import { shellPath } from '../../../base/command-hint.ts';
 import { InitError } from '../../../server/instance/init-error.ts';
 import type { ProductionSettings } from './templates.ts';
 

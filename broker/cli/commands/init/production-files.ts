@@ -1,7 +1,7 @@
 /** Builds the files of `lastmile init --production` and lists the remaining setup steps. */
 
 import { join, resolve } from 'node:path';
-import { lastmileLine, shellWord } from '../../../common/command-hint.ts';
+import { lastmileLine, shellWord } from '../../../base/command-hint.ts';
 import type { ClientProfile } from '../../../server/instance/client-profile.ts';
 import { InitError } from '../../../server/instance/init-error.ts';
 import { withinInstance } from '../../../server/instance/paths.ts';

@@ -2,7 +2,7 @@
 
 import { spawnSync } from 'node:child_process';
 import { join } from 'node:path';
-import { shellPath } from '../../../common/command-hint.ts';
+import { shellPath } from '../../../base/command-hint.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import type { Owner } from '../../../common/fs/replace-file.ts';
 import type { ProductionSettings } from './templates.ts';

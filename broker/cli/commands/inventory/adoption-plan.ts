@@ -2,7 +2,7 @@
 
 import { type Algorithm, purposeOf } from '../../../../hsm-adapters/algorithms.ts';
 import { MAX_KEY_NAME_LENGTH } from '../../../../policy/names/key-name.ts';
-import { commandName } from '../../../common/command-hint.ts';
+import { commandName } from '../../../base/command-hint.ts';
 import type { InventoryObject } from './token-inventory.ts';
 
 type Source = Pick<InventoryObject, 'token' | 'ckaId' | 'label'>;

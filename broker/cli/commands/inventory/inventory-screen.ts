@@ -1,8 +1,8 @@
 /** Summarises an inventory on one screen, with a line for each key instead of each token object. */
 
 import { textsOf, verdictOf } from '../../../audit/history/verdict.ts';
+import { type CommandLine, lastmileLine } from '../../../base/command-hint.ts';
 import { commandStep } from '../../../common/advice.ts';
-import { type CommandLine, lastmileLine } from '../../../common/command-hint.ts';
 import { currentVersion } from '../../../keys/current-version.ts';
 import type { KeyVersion__Output } from '../../../proto/gen/lastmile/v1/KeyVersion.ts';
 import { formatCount, formatTime } from '../../document/format.ts';

@@ -8,8 +8,8 @@ import {
   specFor,
   usesRsaKey,
 } from '../../../../hsm-adapters/algorithms.ts';
+import { lastmile } from '../../../base/command-hint.ts';
 import type { ControlClient } from '../../../client/control-client.ts';
-import { lastmile } from '../../../common/command-hint.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import { currentVersion } from '../../../keys/current-version.ts';
 import type { CreateKeyRequest } from '../../../proto/gen/lastmile/v1/CreateKeyRequest.ts';

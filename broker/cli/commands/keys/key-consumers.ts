@@ -1,7 +1,7 @@
 /** Defines `lastmile keys consumers`, which lists a key's workloads and whether each has fetched its next version. */
 
 import type { Command } from 'commander';
-import { lastmile } from '../../../common/command-hint.ts';
+import { lastmile } from '../../../base/command-hint.ts';
 import type { KeyConsumer__Output } from '../../../proto/gen/lastmile/v1/KeyConsumer.ts';
 import { CONTROL } from '../../runner/connections.ts';
 import { commandsOf } from '../../runner/runner.ts';

@@ -1,7 +1,7 @@
 /** Defines `lastmile keys outstanding`, which counts a key version's ciphertexts, and `keys destroy`. */
 
 import type { Command } from 'commander';
-import { lastmile } from '../../../common/command-hint.ts';
+import { lastmile } from '../../../base/command-hint.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import { destroyCommand } from '../../../keys/destruction/destroy-command.ts';
 import type { DestroyKeyVersionResponse__Output } from '../../../proto/gen/lastmile/v1/DestroyKeyVersionResponse.ts';

@@ -2,7 +2,7 @@
 
 import type { Command } from 'commander';
 import { claimOf, verdictOf } from '../../../audit/history/verdict.ts';
-import { lastmile } from '../../../common/command-hint.ts';
+import { lastmile } from '../../../base/command-hint.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import type { AdminMethod } from '../../../proto/methods.ts';
 import { KEY_GENERATION_SECONDS } from '../../../proto/methods.ts';

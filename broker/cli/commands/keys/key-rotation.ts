@@ -1,7 +1,7 @@
 /** Defines `lastmile keys rotate` and `keys rotation`, which start and manage the rotation of individual keys. */
 
 import type { Command } from 'commander';
-import { commandName, lastmile } from '../../../common/command-hint.ts';
+import { commandName, lastmile } from '../../../base/command-hint.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import type { Rotation__Output } from '../../../proto/gen/lastmile/v1/Rotation.ts';
 import { KEY_GENERATION_SECONDS } from '../../../proto/methods.ts';

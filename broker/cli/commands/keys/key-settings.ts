@@ -1,6 +1,6 @@
 /** Defines the settings that `keys create` chooses and a rotation changes, and reports where the key was placed. */
 
-import { lastmile } from '../../../common/command-hint.ts';
+import { lastmile } from '../../../base/command-hint.ts';
 import type { KeyVersion__Output } from '../../../proto/gen/lastmile/v1/KeyVersion.ts';
 import type { RotateKeyRequest } from '../../../proto/gen/lastmile/v1/RotateKeyRequest.ts';
 import { WITH_KEY_CHANGES } from '../../../proto/methods.ts';

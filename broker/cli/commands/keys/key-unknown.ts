@@ -2,8 +2,8 @@
 
 import type { Command } from 'commander';
 import { isLogKeyName } from '../../../../policy/names/key-name.ts';
+import { lastmile } from '../../../base/command-hint.ts';
 import type { ControlClient } from '../../../client/control-client.ts';
-import { lastmile } from '../../../common/command-hint.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import type { AdoptUnknownVersionsResponse__Output as Adopted } from '../../../proto/gen/lastmile/v1/AdoptUnknownVersionsResponse.ts';
 import type { ListUnknownVersionsResponse__Output as Listing } from '../../../proto/gen/lastmile/v1/ListUnknownVersionsResponse.ts';

@@ -2,7 +2,7 @@
 
 import { createPublicKey } from 'node:crypto';
 import type { Command } from 'commander';
-import { lastmile } from '../../../common/command-hint.ts';
+import { lastmile } from '../../../base/command-hint.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import { currentText, currentVersion } from '../../../keys/current-version.ts';
 import type { ImportKeyRequest } from '../../../proto/gen/lastmile/v1/ImportKeyRequest.ts';

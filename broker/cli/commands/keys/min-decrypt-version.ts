@@ -1,8 +1,8 @@
 /** Defines `lastmile keys min-decrypt-version`, which stops old key versions from decrypting. */
 
 import type { Command } from 'commander';
+import { lastmile } from '../../../base/command-hint.ts';
 import type { ControlClient } from '../../../client/control-client.ts';
-import { lastmile } from '../../../common/command-hint.ts';
 import { CONTROL } from '../../runner/connections.ts';
 import { changeEach, EACH_OUTCOME } from '../../runner/each-subject.ts';
 import { commandsOf } from '../../runner/runner.ts';

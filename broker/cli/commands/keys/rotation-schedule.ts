@@ -1,6 +1,6 @@
 /** Formats a key's rotation schedule for `keys show`. */
 
-import { lastmile } from '../../../common/command-hint.ts';
+import { lastmile } from '../../../base/command-hint.ts';
 import type { RotationSchedule__Output as Schedule } from '../../../proto/gen/lastmile/v1/RotationSchedule.ts';
 import { fields } from '../../shared/output.ts';
 

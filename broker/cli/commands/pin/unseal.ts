@@ -11,12 +11,12 @@ import {
   type SealedPinReference,
   sealId,
 } from '../../../../hsm-adapters/supervisor/pin-custody.ts';
-import { shellPath } from '../../../common/command-hint.ts';
+import { shellPath } from '../../../base/command-hint.ts';
+import { decodeLossily } from '../../../base/decode.ts';
 import { configuredPathProblem } from '../../../common/config/file-checks.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import { deniedMessage } from '../../../common/fs/file-content.ts';
 import { isFileMissing, replaceFile } from '../../../common/fs/replace-file.ts';
-import { decodeLossily } from '../../../common/text/decode.ts';
 import { isDenied } from '../../../common/text/read-file.ts';
 import { readSealedFile, type SealedFile, sealedFileError } from '../../../keys/tokens/sealed-file.ts';
 import { parseConfig } from '../../../server/config/config.ts';

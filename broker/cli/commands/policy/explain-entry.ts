@@ -5,7 +5,7 @@ import type { Attested } from '../../../../policy/names/attested.ts';
 import type { ExplainedRequest } from '../../../../policy/replay/explain.ts';
 import { decodeInputs } from '../../../../policy/replay/replay-inputs.ts';
 import type { EntryDraft } from '../../../audit/entry/entry.ts';
-import { lastmile } from '../../../common/command-hint.ts';
+import { lastmile } from '../../../base/command-hint.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import type { ExplainPolicyResponse__Output } from '../../../proto/gen/lastmile/v1/ExplainPolicyResponse.ts';
 import { type Cluster, withCluster } from '../../investigation/query/cluster.ts';

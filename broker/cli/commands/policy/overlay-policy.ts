@@ -1,8 +1,8 @@
 /** Reads an overlay's policy.yaml, and says after a reload if the broker has another policy. */
 
 import { resolve } from 'node:path';
+import { lastmile } from '../../../base/command-hint.ts';
 import type { ControlClient } from '../../../client/control-client.ts';
-import { lastmile } from '../../../common/command-hint.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import { policyHash, readPolicyFile } from '../../../server/policy/history.ts';
 import { queryDeployment } from '../../broker-files/deployment.ts';

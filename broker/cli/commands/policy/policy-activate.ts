@@ -3,9 +3,9 @@
 import { existsSync } from 'node:fs';
 import { resolve } from 'node:path';
 import type { Command } from 'commander';
+import { lastmile } from '../../../base/command-hint.ts';
+import { messageOf } from '../../../base/unknown.ts';
 import type { ControlClient } from '../../../client/control-client.ts';
-import { lastmile } from '../../../common/command-hint.ts';
-import { messageOf } from '../../../common/unknown.ts';
 import type { ActivatePolicyRequest } from '../../../proto/gen/lastmile/v1/ActivatePolicyRequest.ts';
 import { deploymentFromReport } from '../../broker-files/deployment.ts';
 import { updatePolicyFile } from '../../broker-files/policy-copy.ts';

@@ -2,8 +2,8 @@
 
 import { accessSync, constants } from 'node:fs';
 import type { Command } from 'commander';
+import { lastmile, lastmileLine } from '../../../base/command-hint.ts';
 import type { ControlClient } from '../../../client/control-client.ts';
-import { lastmile, lastmileLine } from '../../../common/command-hint.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import { withOverrideProof } from '../../../common/state-files/override-proof.ts';
 import type { GetPolicyResponse__Output } from '../../../proto/gen/lastmile/v1/GetPolicyResponse.ts';

@@ -3,8 +3,8 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { type Command, InvalidArgumentError } from 'commander';
 import { formatDuration } from '../../../../policy/names/duration.ts';
+import { lastmile } from '../../../base/command-hint.ts';
 import type { ControlClient } from '../../../client/control-client.ts';
-import { lastmile } from '../../../common/command-hint.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import type { ActivatePolicyRequest } from '../../../proto/gen/lastmile/v1/ActivatePolicyRequest.ts';
 import type { PolicyStage__Output } from '../../../proto/gen/lastmile/v1/PolicyStage.ts';

@@ -2,9 +2,9 @@
 
 import type { Command } from 'commander';
 import { authorText, overrideText } from '../../../audit/entry/policy-author.ts';
-import { commandName, lastmile } from '../../../common/command-hint.ts';
+import { commandName, lastmile } from '../../../base/command-hint.ts';
+import { decodeForEditing } from '../../../base/decode.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
-import { decodeForEditing } from '../../../common/text/decode.ts';
 import type { PolicyActivation__Output } from '../../../proto/gen/lastmile/v1/PolicyActivation.ts';
 import { isInstancePolicy, recordBase } from '../../broker-files/file-base.ts';
 import { reportCaughtUp } from '../../broker-files/policy-copy.ts';

@@ -1,7 +1,7 @@
 /** Proposes a policy, chooses its rollout in a cluster, and says how to activate it. */
 
+import { lastmileLine } from '../../../base/command-hint.ts';
 import type { ControlClient } from '../../../client/control-client.ts';
-import { lastmileLine } from '../../../common/command-hint.ts';
 import type { ProposePolicyRequest } from '../../../proto/gen/lastmile/v1/ProposePolicyRequest.ts';
 import type { ProposePolicyResponse__Output } from '../../../proto/gen/lastmile/v1/ProposePolicyResponse.ts';
 import type { QueryResponse__Output } from '../../../proto/gen/lastmile/v1/QueryResponse.ts';

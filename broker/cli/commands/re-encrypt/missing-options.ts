@@ -1,9 +1,9 @@
 /** Turns the refusals that further options overcome into the command to run next. */
 
 import type { Command } from 'commander';
+import { type CommandOptions, shellWord, withOptions } from '../../../base/command-hint.ts';
 import { AesV3Error, RewrapError } from '../../../client/envelope/envelope.ts';
 import { LastmileError } from '../../../client/transport/errors.ts';
-import { type CommandOptions, shellWord, withOptions } from '../../../common/command-hint.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import { causeOf } from '../../../proto/causes.ts';
 import type { ReEncryptFlags } from './re-encrypt-context.ts';

@@ -1,9 +1,9 @@
 /** Holds what the files or records of one `re-encrypt` command share. */
 
 import { isRsaEncryption } from '../../../../hsm-adapters/algorithms.ts';
+import { lastmile } from '../../../base/command-hint.ts';
 import type { DecryptInput, LastmileClient } from '../../../client/client.ts';
 import { DATA_KEY_BYTES, type EnvelopeHeader, isSalted } from '../../../client/envelope/envelope.ts';
-import { lastmile } from '../../../common/command-hint.ts';
 import { parseCiphertext, TAG_BYTES } from '../../../keys/ciphertext.ts';
 import { KeyVersions } from '../../input/data-key-versions.ts';
 import type { CliContext } from '../../shared/context.ts';

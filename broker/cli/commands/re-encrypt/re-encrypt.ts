@@ -5,8 +5,8 @@ import type { Dirent } from 'node:fs';
 import { readdir, realpath, stat } from 'node:fs/promises';
 import { dirname, join, resolve } from 'node:path';
 import type { Command } from 'commander';
+import { commandName } from '../../../base/command-hint.ts';
 import { EnvelopeError } from '../../../client/envelope/frames.ts';
-import { commandName } from '../../../common/command-hint.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import { isFileMissing } from '../../../common/fs/replace-file.ts';
 import {

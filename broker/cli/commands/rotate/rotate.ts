@@ -3,7 +3,7 @@
 import { type Command, InvalidArgumentError } from 'commander';
 import { parseDuration } from '../../../../policy/names/duration.ts';
 import { parseInstant } from '../../../../policy/names/instant.ts';
-import { lastmile } from '../../../common/command-hint.ts';
+import { lastmile } from '../../../base/command-hint.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import type { RotationPlan__Output } from '../../../proto/gen/lastmile/v1/RotationPlan.ts';
 import { positiveInteger } from '../../input/arguments.ts';

@@ -1,7 +1,7 @@
 /** Formats the alarms of `lastmile status`, and implements `--check`. */
 
+import { lastmile } from '../../../base/command-hint.ts';
 import { stepText } from '../../../common/alarms/remedy-text.ts';
-import { lastmile } from '../../../common/command-hint.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import type { GetStatusResponse__Output as Status } from '../../../proto/gen/lastmile/v1/GetStatusResponse.ts';
 import {

@@ -1,7 +1,7 @@
 /** Implements `status --certificates`, which compares what the broker sees in use with the files on this host. */
 
 import { relative } from 'node:path';
-import { commandName, lastmile } from '../../../common/command-hint.ts';
+import { commandName, lastmile } from '../../../base/command-hint.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import { fromNow, isOverdue, isShortLived } from '../../../identity/x509/lifetime.ts';
 import type { DueCertificate__Output as DueCertificate } from '../../../proto/gen/lastmile/v1/DueCertificate.ts';

@@ -1,7 +1,7 @@
 /** Defines `lastmile tokens declare-pin-change`. */
 
 import type { Command } from 'commander';
-import { commandName } from '../../../common/command-hint.ts';
+import { commandName } from '../../../base/command-hint.ts';
 import { timeOrAgo } from '../../input/time.ts';
 import { CONTROL } from '../../runner/connections.ts';
 import { changeEach, EACH_OUTCOME } from '../../runner/each-subject.ts';

@@ -2,7 +2,7 @@
 
 import { isLogKeyName } from '../../../../policy/names/key-name.ts';
 import { isPoolKeyName } from '../../../../policy/names/pool-key-name.ts';
-import { commandName, lastmile } from '../../../common/command-hint.ts';
+import { commandName, lastmile } from '../../../base/command-hint.ts';
 import { type KeyState, stateNeedsToken } from '../../../keys/key-state.ts';
 import type { GetReadmissionResponse__Output } from '../../../proto/gen/lastmile/v1/GetReadmissionResponse.ts';
 import type { MissingVersion__Output as Missing } from '../../../proto/gen/lastmile/v1/MissingVersion.ts';

@@ -2,8 +2,8 @@
 
 import { setTimeout as pause } from 'node:timers/promises';
 import type { Command } from 'commander';
+import { lastmile, lastmileLine } from '../../../base/command-hint.ts';
 import type { ControlClient } from '../../../client/control-client.ts';
-import { lastmile, lastmileLine } from '../../../common/command-hint.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import type { TokenChange__Output } from '../../../proto/gen/lastmile/v1/TokenChange.ts';
 import { delay, positiveInteger } from '../../input/arguments.ts';

@@ -3,9 +3,9 @@
 import type { Command } from 'commander';
 import { isLogKeyName } from '../../../../policy/names/key-name.ts';
 import { isPoolKeyName } from '../../../../policy/names/pool-key-name.ts';
+import { commandName, lastmile } from '../../../base/command-hint.ts';
 import type { ControlClient } from '../../../client/control-client.ts';
 import { LastmileError } from '../../../client/transport/errors.ts';
-import { commandName, lastmile } from '../../../common/command-hint.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import { currentVersion } from '../../../keys/current-version.ts';
 import { type KeyState, stateNeedsToken } from '../../../keys/key-state.ts';

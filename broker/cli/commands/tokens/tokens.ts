@@ -1,7 +1,7 @@
 /** Defines `lastmile tokens`, which lists, drains, unblocks and accepts tokens. */
 
 import type { Command } from 'commander';
-import { commandName, lastmile } from '../../../common/command-hint.ts';
+import { commandName, lastmile } from '../../../base/command-hint.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import type { TokenStatus__Output } from '../../../proto/gen/lastmile/v1/TokenStatus.ts';
 import { positiveInteger } from '../../input/arguments.ts';

@@ -7,9 +7,9 @@ import { OPERATIONS, type Operation, PURPOSE_OF } from '../../../../policy/opera
 import { patternsOverlap } from '../../../../policy/rule/pattern.ts';
 import { formatYaml } from '../../../../policy/source/edit.ts';
 import type { SourceIssue } from '../../../../policy/source/source-issue.ts';
+import { lastmile, lastmileLine } from '../../../base/command-hint.ts';
 import type { ControlClient } from '../../../client/control-client.ts';
 import { ENVELOPE_OPERATIONS } from '../../../client/envelope/operations.ts';
-import { lastmile, lastmileLine } from '../../../common/command-hint.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import { requireDelivered, stepsText } from '../../broker-files/remaining-steps.ts';
 import type { Answer } from '../../runner/answer.ts';

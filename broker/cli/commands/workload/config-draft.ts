@@ -7,9 +7,9 @@ import {
   setYamlValue,
   type YamlPath,
 } from '../../../../policy/source/edit.ts';
-import { lastmile } from '../../../common/command-hint.ts';
+import { lastmile } from '../../../base/command-hint.ts';
+import { decodeForEditing } from '../../../base/decode.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
-import { decodeForEditing } from '../../../common/text/decode.ts';
 import { readBytesSync } from '../../../common/text/read-file.ts';
 import { ConfigError, parseConfig } from '../../../server/config/config.ts';
 import { refusedEditText } from '../../input/policy-file.ts';

@@ -11,7 +11,7 @@ import {
   patternsOverlap,
 } from '../../../../policy/rule/pattern.ts';
 import type { SourceIssue } from '../../../../policy/source/source-issue.ts';
-import { lastmile } from '../../../common/command-hint.ts';
+import { lastmile } from '../../../base/command-hint.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 
 interface AccessRequest {

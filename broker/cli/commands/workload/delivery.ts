@@ -1,7 +1,7 @@
 /** Takes a policy that a command has edited to the broker: through the API, or through the file where the API cannot. */
 
+import { lastmile, lastmileLine } from '../../../base/command-hint.ts';
 import { LastmileError } from '../../../client/transport/errors.ts';
-import { lastmile, lastmileLine } from '../../../common/command-hint.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import { policyHash, readPolicyFile } from '../../../server/policy/history.ts';
 import { isStoredPolicy } from '../../broker-files/deployment.ts';

@@ -2,9 +2,9 @@
 
 import { createPublicKey, type KeyObject } from 'node:crypto';
 import { existsSync } from 'node:fs';
+import { messageOf } from '../../../base/unknown.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import { readPemFileSync } from '../../../common/text/read-file.ts';
-import { messageOf } from '../../../common/unknown.ts';
 import type { CliContext } from '../../shared/context.ts';
 import { type Eligibility, isKeyFrozen } from '../ca/authority/eligibility.ts';
 import { parsed, publicKeyOf } from '../ca/authority/own-ca.ts';

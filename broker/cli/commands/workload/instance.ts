@@ -15,13 +15,13 @@ import {
   type TenantFile,
   withTenantFile,
 } from '../../../../policy/tenants/parts.ts';
+import { lastmile } from '../../../base/command-hint.ts';
+import { decodeForEditing } from '../../../base/decode.ts';
 import type { ControlClient } from '../../../client/control-client.ts';
 import type { LastmileError } from '../../../client/transport/errors.ts';
-import { lastmile } from '../../../common/command-hint.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import { shareExistingFiles, shareWithBroker } from '../../../common/fs/broker-files.ts';
 import { replaceFile } from '../../../common/fs/replace-file.ts';
-import { decodeForEditing } from '../../../common/text/decode.ts';
 import type { LastmileConfig } from '../../../server/config/config.ts';
 import { readPolicyFile } from '../../../server/policy/history.ts';
 import type { BrokerInput } from '../../broker-files/broker-inputs.ts';

@@ -4,7 +4,7 @@ import { existsSync } from 'node:fs';
 import { join } from 'node:path';
 import { formatYaml } from '../../../../policy/source/edit.ts';
 import { parseYamlSource } from '../../../../policy/source/source.ts';
-import { shellPath } from '../../../common/command-hint.ts';
+import { shellPath } from '../../../base/command-hint.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import { pemCertificates } from '../../../common/text/pem.ts';
 import { readTextSync } from '../../../common/text/read-file.ts';

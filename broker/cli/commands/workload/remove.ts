@@ -3,10 +3,10 @@
 import { compileLoadedPolicy } from '../../../../policy/decide/compile.ts';
 import { withoutAlternatives } from '../../../../policy/rule/alternatives.ts';
 import { removeYamlItem, removeYamlValues } from '../../../../policy/source/edit.ts';
+import { lastmile } from '../../../base/command-hint.ts';
+import { messageOf } from '../../../base/unknown.ts';
 import type { ControlClient } from '../../../client/control-client.ts';
-import { lastmile } from '../../../common/command-hint.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
-import { messageOf } from '../../../common/unknown.ts';
 import { requireDelivered, stepsText } from '../../broker-files/remaining-steps.ts';
 import type { Answer } from '../../runner/answer.ts';
 import type { Input } from '../../runner/runner.ts';

@@ -1,7 +1,7 @@
 /** Plans changes to `renewal.workloads` in lastmile.yaml. */
 
 import { setYamlValue } from '../../../../policy/source/edit.ts';
-import { decodeForEditing } from '../../../common/text/decode.ts';
+import { decodeForEditing } from '../../../base/decode.ts';
 import { parseConfig } from '../../../server/config/config.ts';
 import { checkedEdit, draftConfig } from './config-draft.ts';
 import { activationStep, changeConfig, type Instance, writeConfig } from './instance.ts';

@@ -4,7 +4,7 @@ import { isDeepStrictEqual } from 'node:util';
 import { isCalendarUnit } from '../../../../policy/counting/calendar-period.ts';
 import { claimsToBind } from '../../../../policy/load/run-binding.ts';
 import { parseSpiffeIdPattern } from '../../../../policy/rule/pattern.ts';
-import { lastmile } from '../../../common/command-hint.ts';
+import { lastmile } from '../../../base/command-hint.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import type { Issuer } from '../../../identity/oidc/issuer.ts';
 import type { AddFlags } from './flags.ts';

@@ -1,7 +1,7 @@
 /** Keeps the Access view short: each section shows its first rows, and a link that unfolds it. */
 
+import { lastmileLine } from '../../../base/command-hint.ts';
 import { suggest } from '../../../common/advice.ts';
-import { lastmileLine } from '../../../common/command-hint.ts';
 import { paragraph } from '../../document/builders.ts';
 import type { Block, Inline } from '../../document/document.ts';
 import { formatCount } from '../../document/format.ts';

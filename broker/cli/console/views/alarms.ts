@@ -1,9 +1,9 @@
 /** The Alarms view and its panel in the Overview, which show what `lastmile status` opens with. */
 
+import type { CommandLine } from '../../../base/command-hint.ts';
 import type { AlarmKind } from '../../../common/alarms/kinds/kind.ts';
 import { ALARM_KINDS } from '../../../common/alarms/kinds/table.ts';
 import { stepPurpose, stepText } from '../../../common/alarms/remedy-text.ts';
-import type { CommandLine } from '../../../common/command-hint.ts';
 import type { GetStatusResponse__Output as Status } from '../../../proto/gen/lastmile/v1/GetStatusResponse.ts';
 import type { RemedyStep__Output as Step } from '../../../proto/gen/lastmile/v1/RemedyStep.ts';
 import { command, notice, paragraph } from '../../document/builders.ts';

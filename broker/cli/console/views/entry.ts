@@ -13,7 +13,7 @@ import {
 import { evidenceOf, type Field, valuesOf } from '../../../audit/query/dimensions.ts';
 import { logsOf } from '../../../audit/query/multi-log.ts';
 import { performedText } from '../../../audit/query/rejections.ts';
-import { lastmileLine } from '../../../common/command-hint.ts';
+import { lastmileLine } from '../../../base/command-hint.ts';
 import { code, command, type Fields, fields, notice } from '../../document/builders.ts';
 import type { Block, Document } from '../../document/document.ts';
 import { formatTime } from '../../document/format.ts';

@@ -1,6 +1,6 @@
 /** Shows who opened the ciphertexts in an uploaded file. */
 
-import { lastmileLine } from '../../../common/command-hint.ts';
+import { lastmileLine } from '../../../base/command-hint.ts';
 import { code, command, fields, joined, notice, paragraph, plainText } from '../../document/builders.ts';
 import type { Block, Inline, Section, Tone } from '../../document/document.ts';
 import { formatCount, formatTime } from '../../document/format.ts';

@@ -2,8 +2,8 @@
 
 import { valuesOf } from '../../../audit/query/dimensions.ts';
 import type { LogQueries } from '../../../audit/query/queries.ts';
+import { lastmileLine } from '../../../base/command-hint.ts';
 import { suggest } from '../../../common/advice.ts';
-import { lastmileLine } from '../../../common/command-hint.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import { severityOf } from '../../../incident/anomaly/severity.ts';
 import { WRONG_NETWORK } from '../../../incident/anomaly/signals.ts';

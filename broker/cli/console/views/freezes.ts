@@ -1,6 +1,6 @@
 /** Shows whether a workload or key is frozen, with the command that changes it. */
 
-import { lastmileLine } from '../../../common/command-hint.ts';
+import { lastmileLine } from '../../../base/command-hint.ts';
 import { command, notice } from '../../document/builders.ts';
 import type { Block, Stat } from '../../document/document.ts';
 import { formatTime } from '../../document/format.ts';

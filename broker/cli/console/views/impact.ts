@@ -3,8 +3,8 @@
 import type { Filter } from '../../../audit/query/filter.ts';
 import { logsOf } from '../../../audit/query/multi-log.ts';
 import { REJECTED } from '../../../audit/query/rejections.ts';
+import { lastmileLine, withOptions } from '../../../base/command-hint.ts';
 import { Advice, asCommandStep, type Text } from '../../../common/advice.ts';
-import { lastmileLine, withOptions } from '../../../common/command-hint.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import { type Assessment, supportedBy } from '../../../incident/impact/assessment.ts';
 import { DECRYPTING, OUTCOME_UNKNOWN, RELEASED, USED } from '../../../incident/impact/log-snapshot.ts';

@@ -3,8 +3,8 @@
 import { stillNeeded } from '../../../../policy/rule/describe-quorum.ts';
 import { ANY, parseApprovalRequest } from '../../../approvals/request/approval-request.ts';
 import { missingSeats } from '../../../approvals/views/approval-view.ts';
+import { lastmileLine } from '../../../base/command-hint.ts';
 import { suggest } from '../../../common/advice.ts';
-import { lastmileLine } from '../../../common/command-hint.ts';
 import type { Approval__Output } from '../../../proto/gen/lastmile/v1/Approval.ts';
 import type { BudgetCounter__Output } from '../../../proto/gen/lastmile/v1/BudgetCounter.ts';
 import { code, type Fields, fields, notice, paragraph } from '../../document/builders.ts';

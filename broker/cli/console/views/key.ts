@@ -1,8 +1,8 @@
 /** The Key view: who has power over one key, its use, versions and tokens, or the list of keys. */
 
 import type { Filter } from '../../../audit/query/filter.ts';
+import { lastmileLine } from '../../../base/command-hint.ts';
 import { LastmileError } from '../../../client/transport/errors.ts';
-import { lastmileLine } from '../../../common/command-hint.ts';
 import { currentText, currentVersion } from '../../../keys/current-version.ts';
 import type { KeyVersion__Output } from '../../../proto/gen/lastmile/v1/KeyVersion.ts';
 import { activity } from '../../document/activity.ts';

@@ -2,7 +2,7 @@
 
 import { logsOf } from '../../../audit/query/multi-log.ts';
 import type { LogQueries } from '../../../audit/query/queries.ts';
-import { lastmileLine } from '../../../common/command-hint.ts';
+import { lastmileLine } from '../../../base/command-hint.ts';
 import { formatFindingId } from '../../../incident/findings/finding-id.ts';
 import type { ListFindingsResponse__Output } from '../../../proto/gen/lastmile/v1/ListFindingsResponse.ts';
 import { activity } from '../../document/activity.ts';

@@ -5,7 +5,7 @@ import type { Person } from '../../../../policy/review/people.ts';
 import { accessOfPerson, type PersonAccess } from '../../../../policy/review/person-access.ts';
 import { History } from '../../../audit/history/history.ts';
 import { logsOf } from '../../../audit/query/multi-log.ts';
-import { lastmileLine } from '../../../common/command-hint.ts';
+import { lastmileLine } from '../../../base/command-hint.ts';
 import { code, command, joined, notice, paragraph } from '../../document/builders.ts';
 import type { Block, Document, Inline } from '../../document/document.ts';
 import { formatCount } from '../../document/format.ts';

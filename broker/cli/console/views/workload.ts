@@ -5,7 +5,7 @@ import { UNSERVED_REASONS } from '../../../audit/query/denials.ts';
 import { evidenceOf } from '../../../audit/query/dimensions.ts';
 import { logsOf } from '../../../audit/query/multi-log.ts';
 import { countAll, firstEntries } from '../../../audit/query/queries.ts';
-import { lastmileLine } from '../../../common/command-hint.ts';
+import { lastmileLine } from '../../../base/command-hint.ts';
 import { regroup } from '../../../incident/impact/log-snapshot.ts';
 import { activity } from '../../document/activity.ts';
 import { code, command, fields, paragraph } from '../../document/builders.ts';

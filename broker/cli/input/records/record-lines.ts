@@ -2,8 +2,8 @@
 
 import { isUtf8 } from 'node:buffer';
 import { z } from 'zod';
+import { withJsonMistake } from '../../../base/pasted.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
-import { withJsonMistake } from '../../../common/text/pasted.ts';
 import type { EncryptionContext } from '../../../proto/context-limits.ts';
 import { printableJson } from '../../shared/output.ts';
 

@@ -4,7 +4,7 @@ import { vendorFirmware } from '../../../../hsm-adapters/firmware.ts';
 import type { Entry } from '../../../audit/entry/entry-format.ts';
 import { evidenceOf, valuesOf } from '../../../audit/query/dimensions.ts';
 import { originOf } from '../../../audit/query/multi-log.ts';
-import { lastmile } from '../../../common/command-hint.ts';
+import { lastmile } from '../../../base/command-hint.ts';
 import { csvRecord, fields, printable, table } from '../../shared/output.ts';
 import type { Approvers } from '../query/approvers.ts';
 import type { Attribution } from '../query/attribution.ts';

@@ -1,6 +1,6 @@
 /** Says in sentences what a search for reads found, for the CLI and the console alike. */
 
-import { commandName } from '../../../common/command-hint.ts';
+import { commandName } from '../../../base/command-hint.ts';
 import { formatCount } from '../../document/format.ts';
 import type { Approvers } from '../query/approvers.ts';
 import { type JudgedFinding, VERDICT_LABELS } from './findings-text.ts';

@@ -2,12 +2,12 @@
 
 import { createHash, hash } from 'node:crypto';
 import type { FileHandle } from 'node:fs/promises';
+import { lastmileLine } from '../../../base/command-hint.ts';
+import { InputFileError } from '../../../base/decode.ts';
 import { ByteSource } from '../../../client/envelope/byte-source.ts';
 import { MAX_CIPHERTEXT_BYTES } from '../../../client/envelope/envelope.ts';
 import { descriptorChunks } from '../../../client/envelope/reused-chunks.ts';
-import { lastmileLine } from '../../../common/command-hint.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
-import { InputFileError } from '../../../common/text/decode.ts';
 import { sha256Text } from '../../../keys/algorithms.ts';
 import { inputName, openInput, readInput, readTextInput } from '../../input/files.ts';
 import { type ListFlags, type ListKind, parseList } from '../../input/list.ts';

@@ -2,8 +2,8 @@
 
 import { mergedLog, type NamedLog } from '../../../audit/query/multi-log.ts';
 import { allEntries } from '../../../audit/query/queries.ts';
+import type { CommandOptions } from '../../../base/command-hint.ts';
 import { advice, concat, mention, type Text } from '../../../common/advice.ts';
-import type { CommandOptions } from '../../../common/command-hint.ts';
 import { WRONG_NETWORK } from '../../../incident/anomaly/signals.ts';
 import { mergeFacts } from '../../../incident/impact/assessment.ts';
 import { frozenNameIn } from '../../../incident/impact/freezes.ts';

@@ -1,8 +1,8 @@
 /** Lists the remediation steps that the audit log does not show as done, most urgent first. */
 
 import { ENCRYPTING, operationsReturning } from '../../../../policy/operations.ts';
+import { type CommandLine, lastmileLine } from '../../../base/command-hint.ts';
 import { advice, commandStep, distinctTexts, mention, type Text } from '../../../common/advice.ts';
-import { type CommandLine, lastmileLine } from '../../../common/command-hint.ts';
 import { WRONG_NETWORK } from '../../../incident/anomaly/signals.ts';
 import { needsWithdrawal } from '../../../incident/impact/affected-keys.ts';
 import type { Assessment } from '../../../incident/impact/assessment.ts';

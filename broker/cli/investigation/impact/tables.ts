@@ -1,7 +1,7 @@
 /** Builds the tables of an impact report, for its text form and for the console. */
 
 import { withDigestNote } from '../../../audit/entry/digests.ts';
-import { commandName } from '../../../common/command-hint.ts';
+import { commandName } from '../../../base/command-hint.ts';
 import { type Assessment, type Search, supportedBy } from '../../../incident/impact/assessment.ts';
 import { RELEASED } from '../../../incident/impact/log-snapshot.ts';
 import type {

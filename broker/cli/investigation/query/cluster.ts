@@ -1,6 +1,6 @@
 /** Connects to the brokers in a client profile's `controls` and to their peers, so that one read covers the cluster. */
 
-import { messageOf } from '../../../common/unknown.ts';
+import { messageOf } from '../../../base/unknown.ts';
 import type { Connection } from '../../runner/connections.ts';
 import {
   asOperator,

@@ -11,9 +11,9 @@ import {
   type LogQueries,
   type Period,
 } from '../../../audit/query/queries.ts';
+import { decodeText } from '../../../base/decode.ts';
+import { isRecord } from '../../../base/unknown.ts';
 import type { ControlClient } from '../../../client/control-client.ts';
-import { decodeText } from '../../../common/text/decode.ts';
-import { isRecord } from '../../../common/unknown.ts';
 import type { GetAccessResponse__Output as Access } from '../../../proto/gen/lastmile/v1/GetAccessResponse.ts';
 
 /** The kinds that the broker defines in its catalog, configuration or policy. */

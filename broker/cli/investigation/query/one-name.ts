@@ -1,8 +1,8 @@
 /** Says that a filter on one name is not a person's whole activity. It reads no policy, so it reveals no link. */
 
 import type { Filter } from '../../../audit/query/filter.ts';
+import { lastmileLine } from '../../../base/command-hint.ts';
 import { advice, mention, suggest, type Text } from '../../../common/advice.ts';
-import { lastmileLine } from '../../../common/command-hint.ts';
 
 /**
  * Returns undefined unless the filter names a caller or an approver.

@@ -7,8 +7,8 @@ import { OPERATIONS } from '../../../approvals/audit/approval-entries.ts';
 import type { History } from '../../../audit/history/history.ts';
 import { messagesOf } from '../../../audit/history/verdict.ts';
 import { allEntries, firstEntries, type LogQueries } from '../../../audit/query/queries.ts';
+import { lastmileLine } from '../../../base/command-hint.ts';
 import { advice, suggest } from '../../../common/advice.ts';
-import { lastmileLine } from '../../../common/command-hint.ts';
 import { someOf } from '../../shared/screen.ts';
 import { type Unknown, unknown } from './evidence.ts';
 

@@ -1,7 +1,7 @@
 /** Words the answer to the lookup of a person, with its doubts about the name. */
 
+import { lastmileLine } from '../../../base/command-hint.ts';
 import { advice, suggest, type Text } from '../../../common/advice.ts';
-import { lastmileLine } from '../../../common/command-hint.ts';
 import { formatTime } from '../../document/format.ts';
 import { unknownNameText } from '../../investigation/query/unknown-names.ts';
 import { someOf } from '../../shared/screen.ts';

@@ -2,8 +2,8 @@
 
 import { textsOf } from '../../../audit/history/verdict.ts';
 import { performedText } from '../../../audit/query/rejections.ts';
+import { lastmileLine } from '../../../base/command-hint.ts';
 import { advice, mention } from '../../../common/advice.ts';
-import { lastmileLine } from '../../../common/command-hint.ts';
 import type { Span } from '../../../incident/impact/report.ts';
 import { currentText } from '../../../keys/current-version.ts';
 import { code, joined, notice, paragraph } from '../../document/builders.ts';

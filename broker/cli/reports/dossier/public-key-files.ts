@@ -3,9 +3,9 @@
 import { createPublicKey, type KeyObject, type webcrypto, X509Certificate } from 'node:crypto';
 import { asSshKeyLine } from '../../../../policy/load/ssh-key.ts';
 import { parseSshPublicKey } from '../../../approvals/signatures/ssh-wire.ts';
+import { jsonMistake } from '../../../base/pasted.ts';
 import { publicKeySha256 } from '../../../common/crypto/public-key-digest.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
-import { jsonMistake } from '../../../common/text/pasted.ts';
 import { publicKeyOfJwk } from '../../../proto/jwk.ts';
 import { derItems, textIn } from '../../input/der-items.ts';
 import { readFileBytes } from '../../input/files.ts';

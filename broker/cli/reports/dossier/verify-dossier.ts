@@ -4,7 +4,7 @@ import { CATALOG_RECORD } from '../../../audit/entry/entry-details.ts';
 import { type Entry, parseEntry } from '../../../audit/entry/entry-format.ts';
 import { leafHash } from '../../../audit/tlog/hash.ts';
 import { parseTlogProof } from '../../../audit/tlog/tlog-proof.ts';
-import { lastmile } from '../../../common/command-hint.ts';
+import { lastmile } from '../../../base/command-hint.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import { readTextFile } from '../../input/files.ts';
 import { readTrustOptions, type TrustFlags } from '../../input/witness-policy.ts';

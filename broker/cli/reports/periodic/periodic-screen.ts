@@ -1,8 +1,8 @@
 /** Summarizes the periodic report for one screen. */
 
 import { textsOf } from '../../../audit/history/verdict.ts';
+import { type CommandLine, lastmileLine, withOptions } from '../../../base/command-hint.ts';
 import { type Advice, commandStep } from '../../../common/advice.ts';
-import { type CommandLine, lastmileLine, withOptions } from '../../../common/command-hint.ts';
 import { WRONG_NETWORK } from '../../../incident/anomaly/signals.ts';
 import { KEY_FREEZE } from '../../../incident/impact/freezes.ts';
 import { plainText } from '../../document/builders.ts';

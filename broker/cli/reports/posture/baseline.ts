@@ -1,9 +1,9 @@
 /** Reads an earlier posture report, and compares rows with it by check and subject. */
 
 import { z } from 'zod';
-import { lastmile } from '../../../common/command-hint.ts';
+import { lastmile } from '../../../base/command-hint.ts';
+import { withJsonMistake } from '../../../base/pasted.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
-import { withJsonMistake } from '../../../common/text/pasted.ts';
 import { printable } from '../../shared/output.ts';
 import { CHECKS, isJudged, type PostureRow } from './checks.ts';
 import { isEarlierOrigin, type Lineage, NO_LINEAGE } from './lineage.ts';

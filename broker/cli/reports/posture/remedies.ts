@@ -1,7 +1,7 @@
 /** Says how to make each failed or unknown posture check pass again. */
 
+import { lastmileLine } from '../../../base/command-hint.ts';
 import { type Advice, advice, distinctTexts, mention, suggest, type Text } from '../../../common/advice.ts';
-import { lastmileLine } from '../../../common/command-hint.ts';
 import { formatFindingId } from '../../../incident/findings/finding-id.ts';
 import type { PostureRow } from './checks.ts';
 import { listedCause } from './unknown-causes.ts';

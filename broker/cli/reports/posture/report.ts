@@ -1,8 +1,8 @@
 /** Builds the posture report, as data and as a document. */
 
 import { type Gap, textsOf, unreadGap, unreadGaps } from '../../../audit/history/verdict.ts';
+import { lastmileLine } from '../../../base/command-hint.ts';
 import { advice, concat, suggest, type Text } from '../../../common/advice.ts';
-import { lastmileLine } from '../../../common/command-hint.ts';
 import { notice } from '../../document/builders.ts';
 import type { Block, Document } from '../../document/document.ts';
 import { formatCount, formatTime } from '../../document/format.ts';

@@ -4,7 +4,7 @@ import { hash } from 'node:crypto';
 import { z } from 'zod';
 import { type PolicyText, readPolicyText } from '../../../../policy/load/policy-text.ts';
 import { canonical } from '../../../../policy/names/canonical.ts';
-import { decodeText } from '../../../common/text/decode.ts';
+import { decodeText } from '../../../base/decode.ts';
 import type { Access } from '../../investigation/query/reviewed-policy.ts';
 
 /** Null means that the value could not be read. */

@@ -2,8 +2,8 @@
 
 import { dirname, resolve } from 'node:path';
 import { parseArgs } from 'node:util';
-import { UNIT_MS } from '../../../common/text/duration-units.ts';
-import { withJsonMistake, withYamlMistake } from '../../../common/text/pasted.ts';
+import { UNIT_MS } from '../../../base/duration-units.ts';
+import { withJsonMistake, withYamlMistake } from '../../../base/pasted.ts';
 import {
   isDocument,
   isMisplacedSecret,

@@ -1,7 +1,7 @@
 /** Converts key versions to OpenPGP public keys, and reads those of existing certificates. */
 
 import { isUtf8 } from 'node:buffer';
-import { decodePem } from '../../../common/text/decode.ts';
+import { decodePem } from '../../../base/decode.ts';
 import { readBytesSync } from '../../../common/text/read-file.ts';
 import { fingerprint } from '../../../proto/openpgp-format.ts';
 import { describeError } from '../core/agent.ts';

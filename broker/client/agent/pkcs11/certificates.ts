@@ -4,7 +4,7 @@ import { type KeyObject, X509Certificate } from 'node:crypto';
 import { statSync } from 'node:fs';
 import { readdir, readFile, stat } from 'node:fs/promises';
 import { join } from 'node:path';
-import { decodePem } from '../../../common/text/decode.ts';
+import { decodePem } from '../../../base/decode.ts';
 import { pastedPemBlocks } from '../../../common/text/pem.ts';
 import { type OptionSpec, type Settings, UsageError } from '../core/settings.ts';
 

@@ -1,7 +1,7 @@
 /** Exchanges a signed JWT for a token over HTTP, and keeps both out of every error message. */
 
+import { decodeStream } from '../../../base/decode.ts';
 import { type Message, send } from '../../../common/http/send.ts';
-import { decodeStream } from '../../../common/text/decode.ts';
 import { log } from '../core/agent.ts';
 import { type Settings, UsageError } from '../core/settings.ts';
 

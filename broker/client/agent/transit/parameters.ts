@@ -1,6 +1,6 @@
 /** Parses the JSON body of a Transit request, and refuses the parameters that an endpoint does not implement. */
 
-import { decodeText, InputFileError } from '../../../common/text/decode.ts';
+import { decodeText, InputFileError } from '../../../base/decode.ts';
 
 /** A request that the agent refuses without asking the broker to use a key. */
 export class Refusal extends Error {

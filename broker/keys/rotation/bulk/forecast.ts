@@ -3,7 +3,7 @@
 import { needsKeyPerToken } from '../../../../hsm-adapters/algorithms.ts';
 import { isLogKeyName } from '../../../../policy/names/key-name.ts';
 import type { VersionUse } from '../../../audit/entry/version-use.ts';
-import { commandName, lastmile } from '../../../common/command-hint.ts';
+import { commandName, lastmile } from '../../../base/command-hint.ts';
 import { Failure } from '../../../common/errors/failure.ts';
 import { isRolledBack } from '../../../state/tables/key-rows.ts';
 import type { PlanRow } from '../../../state/tables/plan-rows.ts';

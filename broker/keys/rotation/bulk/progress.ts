@@ -1,7 +1,7 @@
 /** Derives a bulk rotation's progress from the catalog and the rotations, so a crash cannot make it wrong. */
 
+import { commandName, lastmileLine } from '../../../base/command-hint.ts';
 import { type Alarm, alarm } from '../../../common/alarms/alarm.ts';
-import { commandName, lastmileLine } from '../../../common/command-hint.ts';
 import type { PlanKey, PlanRow, PlanTerms } from '../../../state/tables/plan-rows.ts';
 import { changesOf } from '../../../state/tables/rotation-rows.ts';
 import { type Blocker, problemText } from '../../blockers/blocker.ts';

@@ -3,10 +3,10 @@
  * time, so it resumes after a crash.
  */
 
+import { lastmile } from '../../../base/command-hint.ts';
+import { SerialWork } from '../../../base/serial-work.ts';
 import { type Alarm, alarm } from '../../../common/alarms/alarm.ts';
-import { lastmile } from '../../../common/command-hint.ts';
 import { Failure } from '../../../common/errors/failure.ts';
-import { SerialWork } from '../../../common/serial-work.ts';
 import type { Log } from '../../../common/telemetry/log.ts';
 import type { Cluster } from '../../../state/cluster/cluster.ts';
 import { PLAN_CHANGES } from '../../../state/records/namespaces.ts';

@@ -2,7 +2,7 @@
 
 import type { KeyPolicy } from '../../../../policy/decision.ts';
 import type { LogReader } from '../../../audit/reader/log-reader.ts';
-import { lastmile } from '../../../common/command-hint.ts';
+import { lastmile } from '../../../base/command-hint.ts';
 import { Failure } from '../../../common/errors/failure.ts';
 import type { Freezes } from '../../../state/freezes.ts';
 import { changesOf, type KeyChanges, type RotationRow } from '../../../state/tables/rotation-rows.ts';

@@ -7,11 +7,11 @@
 
 import { custodyOf } from '../../../../hsm-adapters/supervisor/pin-custody.ts';
 import { pinName } from '../../../../hsm-adapters/supervisor/pin-source.ts';
+import { lastmile } from '../../../base/command-hint.ts';
+import { SerialWork } from '../../../base/serial-work.ts';
+import { messageOf } from '../../../base/unknown.ts';
 import type { Alarm } from '../../../common/alarms/alarm.ts';
-import { lastmile } from '../../../common/command-hint.ts';
-import { SerialWork } from '../../../common/serial-work.ts';
 import type { Log } from '../../../common/telemetry/log.ts';
-import { messageOf } from '../../../common/unknown.ts';
 import { holdsLoginsOf, type PinPlan } from '../../../state/tables/serial-rows.ts';
 import {
   type ActivePins,

@@ -1,8 +1,8 @@
 /** Applies the cluster's drains, findings, unblocks and PIN changes to this broker's tokens. */
 
 import { pinName } from '../../../../hsm-adapters/supervisor/pin-source.ts';
+import { lastmileLine } from '../../../base/command-hint.ts';
 import type { Alarm } from '../../../common/alarms/alarm.ts';
-import { lastmileLine } from '../../../common/command-hint.ts';
 import type { Log } from '../../../common/telemetry/log.ts';
 import { LEADS_LAST_REPORT } from '../../../state/cluster/cluster.ts';
 import { SerialRows } from '../../../state/tables/serial-rows.ts';

@@ -5,9 +5,9 @@
 
 import { z } from 'zod';
 import { profileOf } from '../../../../hsm-adapters/profiles/token-profile.ts';
+import { SerialWork } from '../../../base/serial-work.ts';
 import { replaceFile } from '../../../common/fs/replace-file.ts';
 import { isFutureDated, type ScheduleClock } from '../../../common/schedule-clock.ts';
-import { SerialWork } from '../../../common/serial-work.ts';
 import { loadStateFile } from '../../../common/state-files/load.ts';
 import { statePath } from '../../../common/state-files/names.ts';
 import { PIN_DATE } from '../../../common/state-files/schemas.ts';

@@ -5,8 +5,8 @@ import type { PinReference, TokenConfig, TokenProblem } from '../../../../hsm-ad
 import { isInCustody, sealId } from '../../../../hsm-adapters/supervisor/pin-custody.ts';
 import { pinName } from '../../../../hsm-adapters/supervisor/pin-source.ts';
 import type { AuditLog } from '../../../audit/entry/entry.ts';
-import type { Remedy } from '../../../common/alarms/remedy.ts';
-import { lastmile, lastmileLine } from '../../../common/command-hint.ts';
+import { lastmile, lastmileLine } from '../../../base/command-hint.ts';
+import type { Remedy } from '../../../base/remedy.ts';
 import { Failure } from '../../../common/errors/failure.ts';
 import type { PinRow, PinStore } from '../../../state/tables/pin-rows.ts';
 import type { KnownTokenRows } from '../../../state/tables/token-rows.ts';

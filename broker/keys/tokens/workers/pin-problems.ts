@@ -2,8 +2,8 @@
 
 import type { TokenConfig, TokenProblem } from '../../../../hsm-adapters/adapter.ts';
 import { pinName } from '../../../../hsm-adapters/supervisor/pin-source.ts';
+import { lastmileLine } from '../../../base/command-hint.ts';
 import type { AlarmId } from '../../../common/alarms/kinds/table.ts';
-import { lastmileLine } from '../../../common/command-hint.ts';
 import type { PinRow } from '../../../state/tables/pin-rows.ts';
 import { type ActivePins, AWAIT_PIN_CHANGE, hasChanged, releaseSteps } from './active-pins.ts';
 

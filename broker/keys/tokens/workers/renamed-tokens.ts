@@ -1,8 +1,8 @@
 /** Stops a renamed device from escaping a drain or freeze, both of which apply to its name in lastmile.yaml. */
 
 import type { TokenAdapter, TokenConfig, TokenProblem } from '../../../../hsm-adapters/adapter.ts';
-import type { Remedy } from '../../../common/alarms/remedy.ts';
-import { lastmileLine } from '../../../common/command-hint.ts';
+import { lastmileLine } from '../../../base/command-hint.ts';
+import type { Remedy } from '../../../base/remedy.ts';
 import type { StateStore } from '../../../state/sqlite/database.ts';
 import { FreezeRows } from '../../../state/tables/freeze-rows.ts';
 import { PinRows } from '../../../state/tables/pin-rows.ts';

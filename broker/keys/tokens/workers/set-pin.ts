@@ -8,7 +8,7 @@ import type { LoginLedger } from '../../../../hsm-adapters/supervisor/login-ledg
 import { readReceipt } from '../../../../hsm-adapters/supervisor/pin-receipt.ts';
 import { pinName } from '../../../../hsm-adapters/supervisor/pin-source.ts';
 import type { PinChanger } from '../../../../hsm-adapters/supervisor/token-supervisor.ts';
-import { lastmile } from '../../../common/command-hint.ts';
+import { lastmile } from '../../../base/command-hint.ts';
 import type { PinRow } from '../../../state/tables/pin-rows.ts';
 import { isLoggedIn } from '../../token-keys.ts';
 import { nextPinRewriteProblem, releaseHint } from './active-pins.ts';

@@ -4,11 +4,11 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import type { TokenAdapter, TokenConfig, TokenInfo, TokenProblem } from '../../../../hsm-adapters/adapter.ts';
 import { hasSharedLogin } from '../../../../hsm-adapters/profiles/token-profile.ts';
 import type { AuditLog } from '../../../audit/entry/entry.ts';
+import { SerialWork } from '../../../base/serial-work.ts';
+import { messageOf } from '../../../base/unknown.ts';
 import { remedyMetadata } from '../../../common/alarms/remedy-text.ts';
 import { Failure } from '../../../common/errors/failure.ts';
-import { SerialWork } from '../../../common/serial-work.ts';
 import type { Log } from '../../../common/telemetry/log.ts';
-import { messageOf } from '../../../common/unknown.ts';
 import { isLoggedIn, type TokenKeys } from '../../token-keys.ts';
 import { ReplaceableToken, TokenWorker } from './replaceable-token.ts';
 

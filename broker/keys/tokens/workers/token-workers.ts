@@ -8,9 +8,9 @@ import type { LoginLedger } from '../../../../hsm-adapters/supervisor/login-ledg
 import { pinName } from '../../../../hsm-adapters/supervisor/pin-source.ts';
 import type { PinChanger } from '../../../../hsm-adapters/supervisor/token-supervisor.ts';
 import type { AuditLog } from '../../../audit/entry/entry.ts';
+import { lastmile } from '../../../base/command-hint.ts';
 import type { Alarm } from '../../../common/alarms/alarm.ts';
 import { remedyMetadata } from '../../../common/alarms/remedy-text.ts';
-import { lastmile } from '../../../common/command-hint.ts';
 import { configuredPathProblem, type FileCheckSettings } from '../../../common/config/file-checks.ts';
 import type { ConfiguredPathKind } from '../../../common/config/paths.ts';
 import { Failure } from '../../../common/errors/failure.ts';

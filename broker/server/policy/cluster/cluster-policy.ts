@@ -10,8 +10,8 @@ import {
   type PolicyProposal,
   type ProposalTerms,
 } from '../../../api/control/policy-service.ts';
+import { commandName } from '../../../base/command-hint.ts';
 import type { Alarm } from '../../../common/alarms/alarm.ts';
-import { commandName } from '../../../common/command-hint.ts';
 import { Failure } from '../../../common/errors/failure.ts';
 import type { Reason } from '../../../proto/reasons.ts';
 import { StateError } from '../../../state/sqlite/database.ts';

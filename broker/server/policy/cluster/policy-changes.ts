@@ -3,9 +3,9 @@
 import { randomUUID } from 'node:crypto';
 import type { PolicyProposal, ProposalTerms } from '../../../api/control/policy-service.ts';
 import type { ChangeApprovals, Clearance } from '../../../approvals/governed-change.ts';
-import { commandName, lastmile } from '../../../common/command-hint.ts';
+import { commandName, lastmile } from '../../../base/command-hint.ts';
+import { SerialWork } from '../../../base/serial-work.ts';
 import { Failure } from '../../../common/errors/failure.ts';
-import { SerialWork } from '../../../common/serial-work.ts';
 import { membersWithout, requireCapability } from '../../../state/capabilities/members.ts';
 import {
   type Activation,

@@ -1,9 +1,9 @@
 /** Keeps this broker's active policy in sync with the policy that the cluster has activated or staged on it. */
 
 import { setTimeout as sleep } from 'node:timers/promises';
-import { SerialWork } from '../../../common/serial-work.ts';
+import { SerialWork } from '../../../base/serial-work.ts';
+import { messageOf } from '../../../base/unknown.ts';
 import type { Log } from '../../../common/telemetry/log.ts';
-import { messageOf } from '../../../common/unknown.ts';
 import type { Cluster } from '../../../state/cluster/cluster.ts';
 import {
   type Activation,

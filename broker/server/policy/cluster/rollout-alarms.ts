@@ -1,7 +1,7 @@
 /** Builds the alarms about a cluster's policy that is staged, or that this broker does not enforce. */
 
+import { lastmileLine } from '../../../base/command-hint.ts';
 import { type Alarm, alarm } from '../../../common/alarms/alarm.ts';
-import { lastmileLine } from '../../../common/command-hint.ts';
 import type { Stage } from '../../../state/tables/activation-rows.ts';
 import { rolloutDeadline } from './verdict.ts';
 

@@ -2,7 +2,7 @@
 
 import { z } from 'zod';
 import { formatDuration } from '../../../../policy/names/duration.ts';
-import { commandName } from '../../../common/command-hint.ts';
+import { commandName } from '../../../base/command-hint.ts';
 import type { Stage } from '../../../state/tables/activation-rows.ts';
 
 const amount = z.number().min(0);

@@ -1,9 +1,9 @@
 /** Describes the workloads that are locked out, by their commonest fault. */
 
+import { lastmileLine } from '../../../base/command-hint.ts';
+import type { Remedy } from '../../../base/remedy.ts';
 import { type Alarm, alarm, type Suspect } from '../../../common/alarms/alarm.ts';
 import { SUSPECTS } from '../../../common/alarms/causes.ts';
-import type { Remedy } from '../../../common/alarms/remedy.ts';
-import { lastmileLine } from '../../../common/command-hint.ts';
 import type { LockedOut } from './refused-workloads.ts';
 import type { Fault, RefusedAttempt } from './served-workload.ts';
 

@@ -1,6 +1,6 @@
 /** Decides whether this broker must stop, because it is not a member or the majority has gone on without its records. */
 
-import { commandName } from '../../../common/command-hint.ts';
+import { commandName } from '../../../base/command-hint.ts';
 import { StartRefusal } from '../../start-refusal.ts';
 import type { Exclusion } from '../cluster.ts';
 import type { Page, Position } from '../journal.ts';

@@ -2,7 +2,7 @@
 
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import { afterRunning } from '../../../../hsm-adapters/processes/pauses.ts';
-import { SerialWork } from '../../../common/serial-work.ts';
+import { SerialWork } from '../../../base/serial-work.ts';
 import type { Log } from '../../../common/telemetry/log.ts';
 import type { Call } from '../call.ts';
 

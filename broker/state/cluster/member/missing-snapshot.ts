@@ -1,7 +1,7 @@
 /** Works out what an operator must do when a starting broker finds no snapshot that it can install. */
 
 import { z } from 'zod';
-import type { Remedy, Step } from '../../../common/alarms/remedy.ts';
+import type { Remedy, Step } from '../../../base/remedy.ts';
 import { compactionFailuresOf } from '../cluster.ts';
 import type { JournalPoll, Signed } from '../journal.ts';
 import { goOnStep, replacementSteps, START_AGAIN } from '../remedies.ts';

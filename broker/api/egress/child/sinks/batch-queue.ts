@@ -3,7 +3,7 @@
 import { constants, mkdir, readdir, readFile, rename, rm, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { crc32 } from 'node:zlib';
-import { SerialWork } from '../../../../common/serial-work.ts';
+import { SerialWork } from '../../../../base/serial-work.ts';
 import type { EntryMark, QueueState } from '../../sink-protocol.ts';
 
 /** A batch's file name consists of these four fields, in this order. */

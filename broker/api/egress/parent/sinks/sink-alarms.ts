@@ -1,9 +1,9 @@
 /** Builds the alarms about an audit sink. */
 
+import { lastmileLine } from '../../../../base/command-hint.ts';
+import type { Step } from '../../../../base/remedy.ts';
 import { type Alarm, alarm, type Suspect } from '../../../../common/alarms/alarm.ts';
 import { SUSPECTS } from '../../../../common/alarms/causes.ts';
-import type { Step } from '../../../../common/alarms/remedy.ts';
-import { lastmileLine } from '../../../../common/command-hint.ts';
 import type { SinkFeed, SinkStatus } from './sink-feed.ts';
 
 const RELOAD: Step = { command: lastmileLine`config reload` };

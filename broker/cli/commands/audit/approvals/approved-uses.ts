@@ -6,7 +6,7 @@ import { bindClaims, type ClaimValues, claimSetsOf } from '../../../../approvals
 import { describeDigest } from '../../../../audit/entry/digests.ts';
 import type { DigestedContent } from '../../../../audit/entry/entry.ts';
 import type { BundledEntry } from '../../../../audit/tlog/bundle/section.ts';
-import { commandName } from '../../../../common/command-hint.ts';
+import { commandName } from '../../../../base/command-hint.ts';
 import { fields, table } from '../../../shared/output.ts';
 
 /** The uses of one approval that share a log, their approvers and a commit. */

@@ -14,9 +14,9 @@ import {
 } from '../../../../approvals/audit/logged-use.ts';
 import { citedApproval, countingPolicy } from '../../../../approvals/audit/used-approval.ts';
 import { type Manifest, ManifestError, parseManifest } from '../../../../approvals/request/manifest.ts';
+import { lastmile } from '../../../../base/command-hint.ts';
 import type { ControlClient } from '../../../../client/control-client.ts';
 import { LastmileError } from '../../../../client/transport/errors.ts';
-import { lastmile } from '../../../../common/command-hint.ts';
 import { CliError, EXIT } from '../../../../common/errors/cli-error.ts';
 import { printable } from '../../../shared/output.ts';
 import { readStoredPolicy } from '../../../shared/stored-policy.ts';

@@ -1,10 +1,10 @@
 /** Implements `lastmile audit attest-broker`, which checks the hardware evidence of each broker. */
 
 import type { Command } from 'commander';
+import { SerialWork } from '../../../../base/serial-work.ts';
+import { messageOf } from '../../../../base/unknown.ts';
 import { LastmileError } from '../../../../client/transport/errors.ts';
 import { CliError, EXIT } from '../../../../common/errors/cli-error.ts';
-import { SerialWork } from '../../../../common/serial-work.ts';
-import { messageOf } from '../../../../common/unknown.ts';
 import { isDefaultMeasurement } from '../../../../proto/default-measurements.ts';
 import { readVerifierKeys, verifierKeyOptions } from '../../../input/verifier-key.ts';
 import { OWN_CONNECTIONS } from '../../../runner/connections.ts';

@@ -1,7 +1,7 @@
 /** Reads a bundle file, also one that an editor, a shell or git has re-encoded. */
 
+import { decodeStream, InputFileError } from '../../../../base/decode.ts';
 import { CliError, EXIT } from '../../../../common/errors/cli-error.ts';
-import { decodeStream, InputFileError } from '../../../../common/text/decode.ts';
 
 const MAGIC = 'lastmile-audit-bundle';
 /** Enough for the last line, whose final newline may be missing or repeated. */

@@ -4,7 +4,7 @@ import type { Command } from 'commander';
 import { acceptAdvice } from '../../../../audit/history/gap-advice.ts';
 import { formerMembersIn } from '../../../../audit/query/multi-log.ts';
 import type { Coverage, LogStart } from '../../../../audit/query/queries.ts';
-import { commandName, lastmile } from '../../../../common/command-hint.ts';
+import { commandName, lastmile } from '../../../../base/command-hint.ts';
 import { repeatable } from '../../../input/arguments.ts';
 import { writeOutput } from '../../../input/files.ts';
 import { ORIGINS, readOriginsOption } from '../../../input/origins.ts';

@@ -14,7 +14,7 @@ import {
   type ProvenBundle,
   verifyBundle,
 } from '../../../../audit/tlog/bundle/verify-bundle.ts';
-import { lastmile } from '../../../../common/command-hint.ts';
+import { lastmile } from '../../../../base/command-hint.ts';
 import { outcomeOf } from '../../../investigation/query/entry-table.ts';
 import { verifyEntryApproval } from '../approvals/audit-approvals.ts';
 

@@ -6,7 +6,7 @@ import {
   type ProvenBundle,
   possibleUses,
 } from '../../../../audit/tlog/bundle/verify-bundle.ts';
-import { commandName } from '../../../../common/command-hint.ts';
+import { commandName } from '../../../../base/command-hint.ts';
 import { formatEntryCount, withheldStatements } from './withheld.ts';
 
 export interface Statements {

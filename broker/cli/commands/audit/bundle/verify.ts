@@ -3,7 +3,7 @@
 import { acceptAdvice } from '../../../../audit/history/gap-advice.ts';
 import type { LogStart } from '../../../../audit/query/queries.ts';
 import type { BundleReport, BundleTrust, ProvenBundle } from '../../../../audit/tlog/bundle/verify-bundle.ts';
-import { lastmile } from '../../../../common/command-hint.ts';
+import { lastmile } from '../../../../base/command-hint.ts';
 import { CliError, EXIT } from '../../../../common/errors/cli-error.ts';
 import { readChunks } from '../../../input/files.ts';
 import { readVerifierKeys } from '../../../input/verifier-key.ts';

@@ -1,7 +1,7 @@
 /** Defines `lastmile audit rotate-key`, which rotates the key that signs the audit log. */
 
 import type { Command } from 'commander';
-import { commandName, lastmile } from '../../../../common/command-hint.ts';
+import { commandName, lastmile } from '../../../../base/command-hint.ts';
 import type { Rotation__Output } from '../../../../proto/gen/lastmile/v1/Rotation.ts';
 import { KEY_GENERATION_SECONDS } from '../../../../proto/methods.ts';
 import { delay } from '../../../input/arguments.ts';

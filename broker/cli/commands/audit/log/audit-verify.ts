@@ -11,8 +11,8 @@ import {
   type VerifyLogOptions,
   verifyLog,
 } from '../../../../audit/tlog/verify/verify-log.ts';
+import { lastmile } from '../../../../base/command-hint.ts';
 import type { ControlClient } from '../../../../client/control-client.ts';
-import { lastmile } from '../../../../common/command-hint.ts';
 import { CliError, EXIT } from '../../../../common/errors/cli-error.ts';
 import { repeatable } from '../../../input/arguments.ts';
 import { readTextFile } from '../../../input/files.ts';

@@ -5,7 +5,7 @@ import { logsServing } from '../../../../audit/tlog/heads/origins.ts';
 import type { MonitorOptions } from '../../../../audit/tlog/monitor/log-monitor.ts';
 import { parseVerifierKey } from '../../../../audit/tlog/note.ts';
 import type { PublishedLog } from '../../../../audit/tlog/published.ts';
-import { lastmile } from '../../../../common/command-hint.ts';
+import { lastmile } from '../../../../base/command-hint.ts';
 import { CliError, EXIT } from '../../../../common/errors/cli-error.ts';
 import { logFromBroker, logFromDirectory } from '../../../input/log-entries.ts';
 import { type OriginsFlags, readOriginsOption } from '../../../input/origins.ts';

@@ -10,8 +10,8 @@ import {
   type FindingKind,
   WORKER_FAULTS,
 } from '../../../../audit/tlog/reconciled/record.ts';
+import { lastmile } from '../../../../base/command-hint.ts';
 import { LastmileError } from '../../../../client/transport/errors.ts';
-import { lastmile } from '../../../../common/command-hint.ts';
 import { CliError, EXIT } from '../../../../common/errors/cli-error.ts';
 import type { ReconcileResponse__Output } from '../../../../proto/gen/lastmile/v1/ReconcileResponse.ts';
 import { incompleteText, requireComplete } from '../../../investigation/query/gap-output.ts';

@@ -4,7 +4,7 @@ import { hash as digest } from 'node:crypto';
 import type { Command } from 'commander';
 import { compileLoadedPolicy } from '../../../../../policy/decide/compile.ts';
 import { withoutSchedules } from '../../../../../policy/review/without-schedules.ts';
-import { commandName } from '../../../../common/command-hint.ts';
+import { commandName } from '../../../../base/command-hint.ts';
 import { CliError, EXIT } from '../../../../common/errors/cli-error.ts';
 import { collect } from '../../../input/arguments.ts';
 import { requireRange, timeOrAgo } from '../../../input/time.ts';

@@ -3,7 +3,7 @@
 import type { Usage } from '../../../../../policy/review/access-review.ts';
 import { matchesId } from '../../../../../policy/review/frozen.ts';
 import { parseSpiffeIdPattern } from '../../../../../policy/rule/pattern.ts';
-import { commandName } from '../../../../common/command-hint.ts';
+import { commandName } from '../../../../base/command-hint.ts';
 import { coverageText, incompleteText } from '../../../investigation/query/gap-output.ts';
 import { section } from '../../../investigation/query/reviewed-policy.ts';
 import { approverNames, marksOf, withMarks } from '../../../reports/access-review/key-access.ts';

@@ -2,7 +2,7 @@
 
 import type { Command } from 'commander';
 import { type FsckReport, fsck, fsckAndRepair } from '../../../../audit/fsck/fsck.ts';
-import { lastmile } from '../../../../common/command-hint.ts';
+import { lastmile } from '../../../../base/command-hint.ts';
 import { CliError, EXIT } from '../../../../common/errors/cli-error.ts';
 import type { CliContext } from '../../../shared/context.ts';
 import { fields, json, printable, write } from '../../../shared/output.ts';

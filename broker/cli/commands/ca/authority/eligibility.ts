@@ -3,8 +3,8 @@
 import type { KeyObject, X509Certificate } from 'node:crypto';
 import { compileLoadedPolicy } from '../../../../../policy/decide/compile.ts';
 import { hasPolicyAccess } from '../../../../../policy/decide/has-access.ts';
+import { decodeText } from '../../../../base/decode.ts';
 import type { ControlClient } from '../../../../client/control-client.ts';
-import { decodeText } from '../../../../common/text/decode.ts';
 import { credentialKeyOf } from '../../../../identity/credential-key.ts';
 import { suspectsIn } from '../../../../incident/impact/certificate-names.ts';
 import type { LastmileConfig } from '../../../../server/config/config.ts';

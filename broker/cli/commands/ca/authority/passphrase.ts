@@ -2,9 +2,9 @@
 
 import { createCipheriv, createPrivateKey, pbkdf2Sync, randomBytes } from 'node:crypto';
 import { createInterface } from 'node:readline';
-import { commandName } from '../../../../common/command-hint.ts';
+import { commandName } from '../../../../base/command-hint.ts';
+import { decodeLossily, hasLostBytes } from '../../../../base/decode.ts';
 import { CliError, EXIT } from '../../../../common/errors/cli-error.ts';
-import { decodeLossily, hasLostBytes } from '../../../../common/text/decode.ts';
 import { readFileBytes } from '../../../input/files.ts';
 import type { CliContext } from '../../../shared/context.ts';
 

@@ -1,7 +1,7 @@
 /** Plans the removal of a person from `administrators`, which is in lastmile.yaml and not in the policy. */
 
 import { matchesId } from '../../../../../policy/review/frozen.ts';
-import { commandName, lastmile } from '../../../../common/command-hint.ts';
+import { commandName, lastmile } from '../../../../base/command-hint.ts';
 import { parseConfig } from '../../../../server/config/config.ts';
 import { draftConfig } from '../../workload/config-draft.ts';
 import { changeConfig, type Instance, isConfigManual } from '../../workload/instance.ts';

@@ -3,8 +3,8 @@
 import { matchesId } from '../../../../../policy/review/frozen.ts';
 import { approverSubject, exactPattern, People, type Person } from '../../../../../policy/review/people.ts';
 import type { Pattern } from '../../../../../policy/rule/pattern.ts';
+import { commandName, lastmile } from '../../../../base/command-hint.ts';
 import { profileNames } from '../../../../client/profile/profile-file.ts';
-import { commandName, lastmile } from '../../../../common/command-hint.ts';
 import { CliError, EXIT } from '../../../../common/errors/cli-error.ts';
 import { nearestNames } from '../../../../common/text/nearest-names.ts';
 import { findProfile, profileIdentity } from '../../workload/client-files.ts';

@@ -6,7 +6,7 @@ import { matchesId } from '../../../../../policy/review/frozen.ts';
 import { Logins } from '../../../../../policy/review/logins.ts';
 import { accountName, approverSubject } from '../../../../../policy/review/people.ts';
 import type { Pattern } from '../../../../../policy/rule/pattern.ts';
-import { lastmile } from '../../../../common/command-hint.ts';
+import { lastmile } from '../../../../base/command-hint.ts';
 import { findProfile, reportedFile } from '../../workload/client-files.ts';
 import { profilesOf } from './departing-person.ts';
 import type { Membership } from './memberships.ts';

@@ -5,7 +5,7 @@ import type { LoadedPolicy } from '../../../../../policy/load/load.ts';
 import { type Approver, GOVERNANCE_RULE, type Quorum } from '../../../../../policy/quorum.ts';
 import { describeBranches } from '../../../../../policy/rule/describe-quorum.ts';
 import { branchesOf, type GroupDirectory, isMember, seatsMet } from '../../../../../policy/rule/seats.ts';
-import { lastmile } from '../../../../common/command-hint.ts';
+import { lastmile } from '../../../../base/command-hint.ts';
 import type { Administration } from './administrators.ts';
 import type { CurrentAccess } from './current-access.ts';
 import type { DepartingPerson } from './departing-person.ts';

@@ -4,8 +4,8 @@
  */
 
 import type { Freeze } from '../../../../../policy/review/frozen.ts';
+import { lastmile } from '../../../../base/command-hint.ts';
 import type { ControlClient } from '../../../../client/control-client.ts';
-import { lastmile } from '../../../../common/command-hint.ts';
 import { CliError, EXIT } from '../../../../common/errors/cli-error.ts';
 import type { FreezeRecord__Output } from '../../../../proto/gen/lastmile/v1/FreezeRecord.ts';
 import { requireDelivered } from '../../../broker-files/remaining-steps.ts';

@@ -2,7 +2,7 @@
 
 import type { PolicyGains } from '../../../../../policy/diff/gains.ts';
 import type { Freeze } from '../../../../../policy/review/frozen.ts';
-import { lastmileLine } from '../../../../common/command-hint.ts';
+import { lastmileLine } from '../../../../base/command-hint.ts';
 import { stepsText } from '../../../broker-files/remaining-steps.ts';
 import { fields, printable } from '../../../shared/output.ts';
 import { gainsFieldIfAny } from '../../../shared/policy-gains.ts';

@@ -1,7 +1,7 @@
 /** Reads `--client-secret-file`: the secret alone, or the JSON file that a provider offers for download. */
 
+import { withJsonMistake } from '../../../../base/pasted.ts';
 import { CliError, EXIT } from '../../../../common/errors/cli-error.ts';
-import { withJsonMistake } from '../../../../common/text/pasted.ts';
 import { readTextFile } from '../../../input/files.ts';
 import type { CliContext } from '../../../shared/context.ts';
 import type { SsoFlags } from './flags.ts';

@@ -1,7 +1,7 @@
 /** Runs the tour as an ordinary client process. Prints one line for each step, and exits with 1 if one fails. */
 
+import { messageOf } from '../../../../base/unknown.ts';
 import { standardOutput } from '../../../../common/fs/standard-streams.ts';
-import { messageOf } from '../../../../common/unknown.ts';
 import { maintenance } from './maintenance-step.ts';
 import { attestation, hours, quorum, rateLimit } from './policy-steps.ts';
 import { Session } from './session.ts';

@@ -1,7 +1,7 @@
 /** Reads the operator's new PIN, and compares it with a PIN file. No message quotes any part of a PIN. */
 
+import { decodeText, InputFileError } from '../../../../base/decode.ts';
 import { CliError, EXIT } from '../../../../common/errors/cli-error.ts';
-import { decodeText, InputFileError } from '../../../../common/text/decode.ts';
 import { inputName, readInput } from '../../../input/files.ts';
 import type { CliContext } from '../../../shared/context.ts';
 

@@ -1,7 +1,7 @@
 /** Recognises a text file of ciphertexts: the records of `re-encrypt --records`, or values in hex or base64. */
 
+import { decodeLossily, decodeStream, InputFileError } from '../../../../base/decode.ts';
 import { CliError } from '../../../../common/errors/cli-error.ts';
-import { decodeLossily, decodeStream, InputFileError } from '../../../../common/text/decode.ts';
 import { splitLines } from '../../../../common/text/read-lines.ts';
 import { sha256Text } from '../../../../keys/algorithms.ts';
 import { inputName } from '../../../input/files.ts';

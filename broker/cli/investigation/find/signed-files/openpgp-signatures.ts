@@ -1,10 +1,10 @@
 /** Extracts the signatures from OpenPGP signature files, clear-signed text and armored certificates. */
 
+import { encodingOf } from '../../../../base/decode.ts';
 import { dearmor } from '../../../../client/agent/openpgp/armor.ts';
 import { canonicalText } from '../../../../client/agent/openpgp/clear-text.ts';
 import { type Packet, readPackets, readSignature, TAG } from '../../../../client/agent/openpgp/packets.ts';
 import { CliError, EXIT } from '../../../../common/errors/cli-error.ts';
-import { encodingOf } from '../../../../common/text/decode.ts';
 import { textIn } from '../../../input/der-items.ts';
 
 interface OpenPgpSignature {

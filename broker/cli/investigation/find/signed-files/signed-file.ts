@@ -1,7 +1,7 @@
 /** Recognises files that carry their own signatures, and extracts those of the signers. It verifies nothing. */
 
-import { shellWord } from '../../../../common/command-hint.ts';
-import { decodeLossily, InputFileError } from '../../../../common/text/decode.ts';
+import { shellWord } from '../../../../base/command-hint.ts';
+import { decodeLossily, InputFileError } from '../../../../base/decode.ts';
 import { cmsFileSignatures, cmsTextSignatures, isCms } from './cms.ts';
 import { archiveSignatures } from './jar-apk.ts';
 import { msiSignatures } from './msi.ts';

@@ -6,7 +6,7 @@ import { type Filter, narrowed } from '../../../../../audit/query/filter.ts';
 import type { NamedLog } from '../../../../../audit/query/multi-log.ts';
 import type { LeafRange, LogQueries } from '../../../../../audit/query/queries.ts';
 import { firstRequests } from '../../../../../audit/query/request-listing.ts';
-import { lastmile, lastmileLine, withOptions } from '../../../../../common/command-hint.ts';
+import { lastmile, lastmileLine, withOptions } from '../../../../../base/command-hint.ts';
 import type { OpenHistory } from '../../../../investigation/query/open-history.ts';
 import type { Omission } from '../../../../shared/omissions.ts';
 import { linkSpans, overlap, requirePolicyAccess, unknownLinks } from './link-spans.ts';

@@ -1,6 +1,6 @@
 /** Describes how to end an alarm, as steps that a person or a program can follow. */
 
-import type { CommandLine } from '../command-hint.ts';
+import type { CommandLine } from './command-hint.ts';
 
 interface StepBase {
   /**

@@ -1,5 +1,5 @@
 import { describe, expect, test } from 'vitest';
-import { textForms } from '../../../test/fakes/commands/text-forms.ts';
+import { textForms } from '../../test/fakes/commands/text-forms.ts';
 import { decodeForEditing, decodePem, decodeStream, decodeText, InputFileError } from './decode.ts';
 
 const TEXT = 'a: 1\n# größe\n';
