@@ -163,6 +163,7 @@ export const WORKER_CODE: RoleCode = {
   program: 'hsm-adapters/pkcs11/worker/worker',
   own: [
     'broker/base/command-hint',
+    'broker/base/pkcs11-attributes',
     'broker/base/serial-work',
     'broker/base/decode',
     'broker/proto/algorithms',

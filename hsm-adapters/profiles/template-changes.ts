@@ -1,10 +1,24 @@
 /** Decides which changes to the templates of new keys are allowed. */
 
-import { CKA } from './attribute-types.ts';
+import { CKA } from '../../broker/base/pkcs11-attributes.ts';
 import type { Profile, ProfileOverrides, TemplateChange } from './profile.ts';
 
+/** No key template has these. A configuration gives them by number, and they count as unverified. */
+const UNNAMED: ReadonlySet<number> = new Set([
+  CKA.CERTIFICATE_TYPE,
+  CKA.ISSUER,
+  CKA.SERIAL_NUMBER,
+  CKA.TRUSTED,
+  CKA.CERTIFICATE_CATEGORY,
+  CKA.START_DATE,
+  CKA.END_DATE,
+  CKA.PUBLIC_KEY_INFO,
+  CKA.KEY_GEN_MECHANISM,
+]);
 const TYPES: ReadonlyMap<string, number> = new Map(
-  Object.entries(CKA).map(([name, type]) => [`CKA_${name}`, type]),
+  Object.entries(CKA)
+    .filter(([, type]) => !UNNAMED.has(type))
+    .map(([name, type]) => [`CKA_${name}`, type]),
 );
 const USAGE = /^CKA_((SIGN|VERIFY)(_RECOVER)?|ENCRYPT|DECRYPT|WRAP|UNWRAP|DERIVE)$/;
 const SAFE_VALUES: Readonly<Record<string, boolean>> = {
@@ -16,7 +30,14 @@ const SAFE_VALUES: Readonly<Record<string, boolean>> = {
   CKA_COPYABLE: false,
 };
 /** Key material, size and history, and CKA_TRUSTED. */
-const FIXED = [CKA.VALUE, CKA.VALUE_LEN, CKA.LOCAL, CKA.NEVER_EXTRACTABLE, CKA.ALWAYS_SENSITIVE, 0x86];
+const FIXED: readonly number[] = [
+  CKA.VALUE,
+  CKA.VALUE_LEN,
+  CKA.LOCAL,
+  CKA.NEVER_EXTRACTABLE,
+  CKA.ALWAYS_SENSITIVE,
+  CKA.TRUSTED,
+];
 const isRsaPart = (type: number): boolean =>
   type >= CKA.MODULUS && type <= 0x128 && type !== CKA.PUBLIC_EXPONENT;
 

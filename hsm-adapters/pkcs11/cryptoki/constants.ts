@@ -35,7 +35,7 @@ export const CKK = {
 } as const;
 
 // biome-ignore lint/performance/noBarrelFile: the broker needs this table too, and may not import pkcs11/.
-export { CKA } from '../../profiles/attribute-types.ts';
+export { CKA } from '../../../broker/base/pkcs11-attributes.ts';
 
 export const CKM = {
   RSA_PKCS_KEY_PAIR_GEN: 0x0,

@@ -1,5 +1,5 @@
 import { expect, it } from 'vitest';
-import { CKA } from '../../profiles/attribute-types.ts';
+import { CKA } from '../../../broker/base/pkcs11-attributes.ts';
 import { findProfile } from '../../profiles/profiles.ts';
 import { changeProblem } from '../../profiles/template-changes.ts';
 import { kekTemplate, transportTemplates } from './templates.ts';

@@ -10,9 +10,9 @@ import {
   u32,
   u64,
 } from '../../../../test/fakes/agent/p11-kit.ts';
+import { CKA } from '../../../base/pkcs11-attributes.ts';
 import { type ClaimKeyInput, LastmileError, type PoolKey } from '../../client.ts';
 import { listIdentities } from '../ssh/identities.ts';
-import { CKA } from './attributes.ts';
 import { PKCS11 } from './service.ts';
 
 const [PUBLIC, PRIVATE] = [2, 3];

@@ -1,13 +1,8 @@
 /** Reads the arguments of C_GenerateKeyPair, and refuses a template that no key from a pool can honour. */
 
+import { CKA } from '../../../base/pkcs11-attributes.ts';
 import { type Algorithm, CURVE_FACTS, CURVES, type Curve } from '../../../proto/algorithms.ts';
-import {
-  type AttributeValues,
-  CKA,
-  encodeAttributes,
-  readEntries,
-  type TemplateEntry,
-} from './attributes.ts';
+import { type AttributeValues, encodeAttributes, readEntries, type TemplateEntry } from './attributes.ts';
 import { fail } from './errors.ts';
 import { GENERATE } from './mechanisms.ts';
 import { CKK, CLAIMED, PRIVATE_KEY, PUBLIC_KEY } from './objects.ts';
