@@ -65,7 +65,7 @@ export const FEATURES: Readonly<Record<string, Feature>> = {
   audit: {
     sources: [
       ...words('broker/audit/ broker/cli/proof/ broker/cli/reports/ broker/cli/document/'),
-      'broker/cli/key-attestation/',
+      'broker/evidence/',
       ...commands('audit/ receipt'),
     ],
     topics: words('audit log prove verifier ocsf clickhouse quiet-year key-attestation yubihsm'),
@@ -73,6 +73,7 @@ export const FEATURES: Readonly<Record<string, Feature>> = {
   incidents: {
     sources: [
       ...words('broker/incident/ broker/cli/investigation/'),
+      ...words('broker/evidence/find/ broker/evidence/impact/ broker/evidence/query/'),
       ...commands('incident findings/ freeze unfreeze'),
     ],
     topics: words(

@@ -16,7 +16,7 @@ const FOREIGN =
 /** Options of docker, kubectl and systemctl, in the files that write their command lines. */
 const OF_PLATFORMS: Readonly<Record<string, RegExp>> = {
   // CSS custom properties.
-  'broker/cli/document/stylesheet.ts':
+  'broker/evidence/document/stylesheet.ts':
     /^--(mono|page|card|line|text|muted|link|bar|good|warning|bad|pin|tone)$/,
   // V8's flags.
   'broker/cli/code-cache/cached-bundle.ts': /^--(no-)?lazy$/,
@@ -35,7 +35,7 @@ const OF_PLATFORMS: Readonly<Record<string, RegExp>> = {
   'broker/cli/commands/init/systemd.ts': /^--(now|inline)$/,
   'broker/cli/commands/ca/auto-renew.ts': /^--now$/,
   // apksigner and rpmkeys.
-  'broker/cli/investigation/find/signed-files/signed-file.ts': /^--(print-certs|checksig|verbose|define)$/,
+  'broker/evidence/find/signed-files/signed-file.ts': /^--(print-certs|checksig|verbose|define)$/,
   // pkcs11-tool.
   'broker/keys/existing-object.ts': /^--set-id$/,
   'broker/client/agent/main.ts': /^--semi-space-growth-factor$/,

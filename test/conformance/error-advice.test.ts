@@ -10,7 +10,7 @@ const ROOT = fileURLToPath(new URL('../../', import.meta.url));
 const SOURCES = productFiles(ROOT).map((path) => ({ path, source: readFileSync(`${ROOT}${path}`, 'utf8') }));
 
 /** The code that runs only in a command or a client, and may name its own options. All other code is checked. */
-const IN_COMMANDS = /^broker\/(main\.ts|cli\/|client\/|server\/dev\/)/;
+const IN_COMMANDS = /^broker\/(main\.ts|cli\/|client\/|evidence\/|server\/dev\/)/;
 
 /** Every occurrence of an option outside a command, in the order of its file. */
 const BARE_OPTIONS: Readonly<Record<string, string>> = {

@@ -4,7 +4,7 @@ import { fileURLToPath } from 'node:url';
 import { describe, expect, test } from 'vitest';
 import { EGRESS_CODE, GATEWAY_CODE, WORKER_CODE } from '../../hsm-adapters/processes/role-code.ts';
 import { violation } from './import-graph.ts';
-import { type Arrow, arrowsOf, readArrows } from './source-files.ts';
+import { type Arrow, arrowsOf, productFiles, readArrows } from './source-files.ts';
 
 const root = fileURLToPath(new URL('../../', import.meta.url));
 
@@ -88,6 +88,14 @@ describe('the import graph', () => {
     expect(loadedBy(program).filter((path) => !isGranted(path))).toEqual([]);
   });
 
+  test('broker/evidence/ does not reach the terminal or the command line through a global', () => {
+    const global = /\bprocess\.(std(in|out|err)|argv|env|exit)|\bconsole\.\w+\(/;
+    const users = productFiles(root)
+      .filter((path) => path.startsWith('broker/evidence/'))
+      .filter((path) => global.test(readFileSync(join(root, path), 'utf8')));
+    expect(users).toEqual([]);
+  });
+
   test('every local import includes the file extension, so that the source runs without a build', () => {
     const local = arrows.filter(({ to }) => /^(broker|policy|hsm-adapters)\//.test(to));
     expect(local.filter(({ to }) => !/\.(ts|json)$/.test(to))).toEqual([]);
@@ -130,8 +138,12 @@ describe('the import check', () => {
     ['broker/cli/commands/status/status.ts', 'broker/server/config/config.ts'],
     ['broker/server/wiring/reload.ts', 'broker/common/config/setting.ts'],
     ['broker/server/wiring/reload.ts', 'broker/server/config/schema.ts'],
-    ['broker/cli/reports/posture/drift.ts', 'broker/common/config/security-rules.ts'],
-    ['broker/cli/reports/posture/drift.ts', 'broker/server/config/setting-tree.ts'],
+    ['broker/evidence/reports/posture/drift.ts', 'broker/common/config/security-rules.ts'],
+    ['broker/evidence/reports/posture/drift.ts', 'broker/server/config/setting-tree.ts'],
+    ['broker/evidence/reports/incident.ts', 'broker/cli/shared/layout.ts'],
+    ['broker/evidence/reports/incident.ts', 'commander'],
+    ['broker/evidence/reports/incident.ts', 'node:tty'],
+    ['broker/server/serve.ts', 'broker/evidence/reports/incident.ts'],
     ['broker/cli/commands/serve.ts', 'broker/main.ts'],
     ['broker/main.ts', 'hsm-adapters/pkcs11/cryptoki/cryptoki.ts'],
     ['broker/cli/console/routes.ts', 'broker/cli/commands/audit/find.ts'],

@@ -14,6 +14,7 @@ const LAYERS = [
   ['keyuse', 'incident'],
   ['api'],
   ['server'],
+  ['evidence'],
   ['cli'],
   ['main.ts'],
 ];
@@ -141,8 +142,8 @@ const IMPORTERS: Record<string, string[]> = {
     'broker/cli/shared/write-files.ts',
     'broker/cli/commands/audit/attest/expectation.ts',
     // Posture judges a setting by its declaration on the schema.
-    'broker/cli/reports/posture/checks.ts',
-    'broker/cli/reports/posture/drift.ts',
+    'broker/evidence/reports/posture/checks.ts',
+    'broker/evidence/reports/posture/drift.ts',
   ],
   // A setting is declared once, on the schema. Other code gets its value from config.ts, and a verdict on a change from
   // changes.ts, governed-settings.ts or security-drift.ts.
@@ -150,7 +151,7 @@ const IMPORTERS: Record<string, string[]> = {
   'broker/common/config/security-rules.ts': [...CONFIG_SCHEMA, 'broker/common/config/setting.ts'],
   'broker/server/config/schema.ts': ['broker/server/config/'],
   'broker/server/config/setting-tree.ts': ['broker/server/config/'],
-  // The console, the reports and the shared code stand beside the commands.
+  // The console, the printing of reports and the shared code stand beside the commands.
   'broker/cli/commands/': ['broker/cli/command-list.ts'],
   // Only key use handles an approval's uses itself. Every other change goes through `withApproval`.
   'broker/approvals/request/approval-requirement.ts': ['broker/approvals/', 'broker/keyuse/'],
@@ -195,14 +196,14 @@ const IMPORTERS: Record<string, string[]> = {
     'broker/incident/findings/feed.ts',
     // These only tell key use from other operations.
     'broker/cli/commands/keys/unused/usage.ts',
-    'broker/cli/investigation/query/merged-repeats.ts',
+    'broker/evidence/query/merged-repeats.ts',
     // These build filters and labels from the reasons.
     'broker/cli/console/views/finding-links.ts',
     'broker/cli/console/views/parts.ts',
     'broker/cli/console/views/workload.ts',
-    'broker/cli/document/activity.ts',
-    'broker/cli/reports/dossier/collect.ts',
-    'broker/cli/reports/periodic/periodic.ts',
+    'broker/evidence/document/activity.ts',
+    'broker/evidence/reports/dossier/collect.ts',
+    'broker/evidence/reports/periodic/periodic.ts',
   ],
   // `History` chooses the checks for gaps. An impact assessment also tells gaps in its window from earlier ones.
   'broker/audit/history/gap-search.ts': ['broker/audit/history/', 'broker/incident/impact/'],
@@ -241,7 +242,7 @@ const IMPORTERS: Record<string, string[]> = {
   '@exodus/bytes': ['broker/base/decode.ts'],
   '@grpc/': ['broker/api/gateway/child/', 'broker/client/'],
   '@marcbachmann/cel-js': ['policy/condition/'],
-  '@noble/curves': ['broker/cli/proof/signed-digest.ts'],
+  '@noble/curves': ['broker/evidence/proof/signed-digest.ts'],
   '@opentelemetry/': ['broker/common/telemetry/', 'broker/cli/shared/tracing.ts'],
   '@peculiar/asn1-': [
     'broker/identity/enclave/snp.ts',
@@ -254,7 +255,7 @@ const IMPORTERS: Record<string, string[]> = {
   '@sigstore/': ['broker/identity/statement/verify/'],
   '@simplewebauthn/server': ['broker/approvals/signatures/'],
   'age-encryption': ['broker/cli/commands/pin/'],
-  asn1js: ['broker/cli/investigation/find/signed-files/'],
+  asn1js: ['broker/evidence/find/signed-files/'],
   cborg: ['broker/identity/enclave/'],
   commander: ['broker/cli/'],
   'csv-parse': ['broker/cli/input/list.ts'],
@@ -283,6 +284,8 @@ const IMPORTERS: Record<string, string[]> = {
 
 /** Folders that may not import the listed prefixes. */
 const EXCLUDED: Record<string, string[]> = {
+  // It knows no terminal. `LAYERS` keeps the CLI out of it, and `IMPORTERS` the option parser.
+  'broker/evidence/': ['node:console', 'node:process', 'node:readline', 'node:tty'],
   // An operation reaches a token only as the `GuardedToken` that `useKey` hands it.
   'broker/keyuse/operations/': [
     'broker/keys/token-keys.ts',

@@ -17,7 +17,7 @@ const WAYS = {
 const ALLOWED = {
   detection: [
     // The format stores its names in UTF-16.
-    'broker/cli/investigation/find/signed-files/msi.ts',
+    'broker/evidence/find/signed-files/msi.ts',
     // These only name, refuse or hide a mark.
     'broker/cli/shared/output.ts',
     'broker/common/text/encoded-bytes.ts',

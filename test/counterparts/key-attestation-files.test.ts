@@ -4,7 +4,7 @@ import { mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'nod
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterAll, expect, it } from 'vitest';
-import { verifyAttestations } from '../../broker/cli/key-attestation/verify.ts';
+import { verifyAttestations } from '../../broker/evidence/key-attestation/verify.ts';
 import { party, testVendor } from '../fakes/key-attestation.ts';
 import { must } from './support.ts';
 

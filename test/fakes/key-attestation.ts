@@ -3,10 +3,10 @@
 import { createPublicKey, generateKeyPair, hash, type KeyObject, sign } from 'node:crypto';
 import { promisify } from 'node:util';
 import { gzipSync } from 'node:zlib';
-import type { EvidenceFile, KeyAttestation } from '../../broker/cli/key-attestation/attestation.ts';
-import { oid } from '../../broker/cli/key-attestation/der-values.ts';
 import { encodeDer } from '../../broker/common/text/der.ts';
 import { pastedDer } from '../../broker/common/text/pem.ts';
+import type { EvidenceFile, KeyAttestation } from '../../broker/evidence/key-attestation/attestation.ts';
+import { oid } from '../../broker/evidence/key-attestation/der-values.ts';
 
 export type Format = KeyAttestation['format'];
 

@@ -2,11 +2,11 @@
 
 import { type Command, InvalidArgumentError } from 'commander';
 import { commandName } from '../../base/command-hint.ts';
+import { gatherReport } from '../../evidence/reports/gather.ts';
+import { linkedPeople } from '../../evidence/reports/linked-people.ts';
+import { notIncluded } from '../../evidence/reports/linked-powers.ts';
 import { timeOrAgo } from '../input/time.ts';
 import { ALSO, HISTORY } from '../investigation/query/open-history.ts';
-import { gatherReport } from '../reports/gather.ts';
-import { linkedPeople } from '../reports/linked-people.ts';
-import { notIncluded } from '../reports/linked-powers.ts';
 import {
   formatOf,
   REPORT_OPTIONS,
@@ -57,9 +57,9 @@ export function addIncident(program: Command, context: CliContext): void {
     ...REPORT_VIEWS,
     prepare: requireOneFormat,
     async run(opened, { args, flags: { since, detectedAt } }) {
-      const { gatherIncident } = await import('../reports/incident.ts');
-      const { incidentDocument } = await import('../reports/incident-document.ts');
-      const { omittedRows } = await import('../investigation/impact/tables.ts');
+      const { gatherIncident } = await import('../../evidence/reports/incident.ts');
+      const { incidentDocument } = await import('../../evidence/reports/incident-document.ts');
+      const { omittedRows } = await import('../../evidence/impact/tables.ts');
       const query = { reference: args.reference, since, detectedAt };
       const found = await gatherReport(opened, (logs) => gatherIncident(logs, query, Date.now()));
       const linked = await linkedPeople(opened.client, found.subjects);

@@ -3,9 +3,9 @@
 import type { Command } from 'commander';
 import { verdictOf } from '../../client/verification.ts';
 import { CliError, EXIT } from '../../common/errors/cli-error.ts';
+import { MAX_MESSAGE_BYTES } from '../../evidence/shared/message-limit.ts';
 import { positiveInteger } from '../input/arguments.ts';
 import { readBinaryFile } from '../input/binary-input.ts';
-import { MAX_MESSAGE_BYTES } from '../input/content.ts';
 import { ENCODING, encodeResult, rejectUnusedEncoding } from '../input/encoding.ts';
 import { openInput } from '../input/files.ts';
 import { selectedKey } from '../input/key-options.ts';

@@ -9,8 +9,11 @@ import type { CallOptions, LastmileClient, Signed } from '../../client/client.ts
 import { readStatements } from '../../client/identity/statements.ts';
 import { LastmileError } from '../../client/transport/errors.ts';
 import { CliError, EXIT } from '../../common/errors/cli-error.ts';
+import { ListSigner } from '../../evidence/proof/list-signer.ts';
+import { formatApproval, formatUse, type Proof } from '../../evidence/proof/proof-file.ts';
+import { MAX_MESSAGE_BYTES } from '../../evidence/shared/message-limit.ts';
 import { optionalVersion } from '../input/arguments.ts';
-import { MAX_MESSAGE_BYTES, soleAlgorithm } from '../input/content.ts';
+import { soleAlgorithm } from '../input/content.ts';
 import { writeDerivedOutput } from '../input/derived-output.ts';
 import { ENCODING, encodeResult } from '../input/encoding.ts';
 import { readFileBytes } from '../input/files.ts';
@@ -27,8 +30,6 @@ import {
 import { callWithApproval, KEY_USE_OPTIONS } from '../input/request-options.ts';
 import { proofOfSignature, warnIfUnapproved } from '../proof/fetch-proof.ts';
 import { warnOfGateRefusals } from '../proof/gate-preflight.ts';
-import { ListSigner } from '../proof/list-signer.ts';
-import { formatApproval, formatUse, type Proof } from '../proof/proof-file.ts';
 import { checkOutputs, proofOutput, signatureOutput, withoutOutputs } from '../proof/release-outputs.ts';
 import { WORKLOAD } from '../runner/connections.ts';
 import { commandsOf, type Input } from '../runner/runner.ts';

@@ -12,6 +12,7 @@ import { MAX_TENANT_BYTES, splitPolicy, withTenantFile } from '../../../policy/t
 import { lastmileLine, withOptions } from '../../base/command-hint.ts';
 import type { ControlClient } from '../../client/control-client.ts';
 import { CliError, EXIT } from '../../common/errors/cli-error.ts';
+import { isDenial } from '../../evidence/shared/denied-request.ts';
 import type { Confirmation__Output } from '../../proto/gen/lastmile/v1/Confirmation.ts';
 import type { SetTenantPolicyResponse__Output } from '../../proto/gen/lastmile/v1/SetTenantPolicyResponse.ts';
 import { readBase, recordBase, requireCurrent } from '../broker-files/file-base.ts';
@@ -22,7 +23,6 @@ import { CONTROL } from '../runner/connections.ts';
 import { commandsOf, type Input } from '../runner/runner.ts';
 import { OUT, REASON } from '../shared/common-options.ts';
 import type { CliContext } from '../shared/context.ts';
-import { isDenial } from '../shared/denied-request.ts';
 import type { FlagsOf } from '../shared/options.ts';
 import { fields, json, printable, printableFile, table, write } from '../shared/output.ts';
 import { gainsFieldIfAny } from '../shared/policy-gains.ts';

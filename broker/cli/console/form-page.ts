@@ -1,7 +1,7 @@
 /** Shows a form again with what was typed, and each message beside its field. */
 
-import { notice } from '../document/builders.ts';
-import type { Document, Form, Inline } from '../document/document.ts';
+import { notice } from '../../evidence/document/builders.ts';
+import type { Document, Form, Inline } from '../../evidence/document/document.ts';
 import type { NamedView } from './name-fields.ts';
 
 type Field = Form['fields'][number];

@@ -2,11 +2,11 @@
 
 import { isKeyName } from '../../../policy/names/key-name.ts';
 import { spiffeIdOrUndefined } from '../../../policy/rule/scope.ts';
-import type { Form } from '../document/document.ts';
+import type { Form } from '../../evidence/document/document.ts';
+import type { NameKind } from '../../evidence/query/known-names.ts';
+import { isShortened } from '../../evidence/query/similar-names.ts';
+import { needsChoice } from '../../evidence/query/unknown-names.ts';
 import { suspectNamed } from '../investigation/impact/selectors.ts';
-import type { NameKind } from '../investigation/query/known-names.ts';
-import { isShortened } from '../investigation/query/similar-names.ts';
-import { needsChoice } from '../investigation/query/unknown-names.ts';
 import { conditionsIn, conditionValue } from './views/entry-links.ts';
 import { impactChoice, impactForm, lookupForm, searchForm } from './views/forms.ts';
 import { InputError, parsedAs } from './views/input-error.ts';

@@ -4,17 +4,17 @@ import { History } from '../../audit/history/history.ts';
 import { textsOf } from '../../audit/history/verdict.ts';
 import { logsOf } from '../../audit/query/multi-log.ts';
 import { LastmileError } from '../../client/transport/errors.ts';
-import { code, joined, notice } from '../document/builders.ts';
-import type { Block, Document, Inline } from '../document/document.ts';
-import { viewLink } from '../document/links.ts';
-import { BrokerNames } from '../investigation/query/known-names.ts';
-import { TokenNames } from '../investigation/query/token-names.ts';
+import { code, joined, notice } from '../../evidence/document/builders.ts';
+import type { Block, Document, Inline } from '../../evidence/document/document.ts';
+import { viewLink } from '../../evidence/document/links.ts';
+import { BrokerNames } from '../../evidence/query/known-names.ts';
+import { TokenNames } from '../../evidence/query/token-names.ts';
 import {
   isDefined,
   type MissingName,
   missingNames,
   needsChoice,
-} from '../investigation/query/unknown-names.ts';
+} from '../../evidence/query/unknown-names.ts';
 import { formPage } from './form-page.ts';
 import { isOneName, NAMED_VIEWS, type NamedView, type NameField } from './name-fields.ts';
 import { leafIn } from './views/entry-links.ts';

@@ -10,7 +10,7 @@ import { createServer, type IncomingMessage } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { LRUCache } from 'lru-cache';
 import { lastmile } from '../../base/command-hint.ts';
-import { contentSecurityPolicy, renderHtml } from '../document/html.ts';
+import { contentSecurityPolicy, renderHtml } from '../../evidence/document/html.ts';
 import { type Backend, type Page, problem, renderPage, SCRIPT } from './page.ts';
 import { readUpload, UPLOAD_TYPE, type Upload } from './views/upload.ts';
 

@@ -4,11 +4,11 @@ import { expect, it } from 'vitest';
 import { lastmileLine } from '../../base/command-hint.ts';
 import { commandStep } from '../../common/advice.ts';
 import { CliError, EXIT } from '../../common/errors/cli-error.ts';
+import { code } from '../../evidence/document/builders.ts';
+import { renderHtml } from '../../evidence/document/html.ts';
+import { renderMarkdown } from '../../evidence/document/markdown.ts';
 import { failureReportOf, formatReport } from '../shared/failure.ts';
 import { screenText } from '../shared/screen.ts';
-import { code } from './builders.ts';
-import { renderHtml } from './html.ts';
-import { renderMarkdown } from './markdown.ts';
 import { renderTerminal } from './terminal.ts';
 
 const PLANTED = `lastmile freeze workload ${'x'.repeat(70)} && touch PLANTED`;

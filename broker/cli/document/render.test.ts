@@ -1,8 +1,8 @@
 import { describe, expect, it } from 'vitest';
 import { mention } from '../../common/advice.ts';
-import { renderHtml } from './html.ts';
-import { renderMarkdown } from './markdown.ts';
-import { html } from './markup.ts';
+import { renderHtml } from '../../evidence/document/html.ts';
+import { renderMarkdown } from '../../evidence/document/markdown.ts';
+import { html } from '../../evidence/document/markup.ts';
 import { renderTerminal } from './terminal.ts';
 
 const SHELL = {

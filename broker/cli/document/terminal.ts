@@ -1,12 +1,12 @@
 /** Renders a document as plain text for a terminal. */
 
 import { distinctTexts } from '../../common/advice.ts';
+import { qualifyAbsences } from '../../evidence/document/absences.ts';
+import { plainText, textOf } from '../../evidence/document/builders.ts';
+import type { Block, Document, Inline, Section, Stat } from '../../evidence/document/document.ts';
+import { formatCount } from '../../evidence/document/format.ts';
 import { commandLines, fittedTable, listItem, paragraph, wrappedFields } from '../shared/layout.ts';
 import { printable } from '../shared/output.ts';
-import { qualifyAbsences } from './absences.ts';
-import { plainText, textOf } from './builders.ts';
-import type { Block, Document, Inline, Section, Stat } from './document.ts';
-import { formatCount } from './format.ts';
 
 /** Only headings start in the first column, so text from the audit log cannot pose as one. */
 const INDENT = '  ';

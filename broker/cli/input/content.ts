@@ -5,10 +5,8 @@ import { HASH_BYTES, type HashName, schemeOf, signedHashOf } from '../../../hsm-
 import type { Content, LastmileClient } from '../../client/client.ts';
 import type { ByteSource } from '../../client/envelope/byte-source.ts';
 import { CliError, EXIT } from '../../common/errors/cli-error.ts';
+import { MAX_MESSAGE_BYTES } from '../../evidence/shared/message-limit.ts';
 import { binaryValue } from './binary-input.ts';
-
-/** The largest message that the broker accepts. */
-export const MAX_MESSAGE_BYTES = 1024 * 1024;
 
 /** Returns the message itself up to 1 MiB, and otherwise its locally computed digest. */
 export async function signedContent(

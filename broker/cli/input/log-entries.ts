@@ -21,15 +21,10 @@ import type { ControlClient } from '../../client/control-client.ts';
 import { LastmileError } from '../../client/transport/errors.ts';
 import { CliError, EXIT } from '../../common/errors/cli-error.ts';
 import { isFileMissing } from '../../common/fs/replace-file.ts';
+import type { ReadableEntries } from '../../evidence/query/open-log.ts';
 import type { CliContext } from '../shared/context.ts';
 import { positionText } from '../shared/progress.ts';
 import { isLogKeyFailure } from './verifier-key.ts';
-
-export interface ReadableEntries extends PublishedLog {
-  treeSize(): Promise<number>;
-  /** The hint to print if a file is missing. The remaining files cannot show why it is missing. */
-  readonly missingFileHint: string;
-}
 
 export const UNREADABLE_HINT =
   'keep the unreadable file, and restore it from a backup or another copy of the log';

@@ -1,23 +1,17 @@
 /** Loads a policy file for commands that evaluate it without a broker. */
 
-import { createHash } from 'node:crypto';
 import { compileLoadedPolicy } from '../../../policy/decide/compile.ts';
 import type { PolicySet } from '../../../policy/decision.ts';
-import {
-  type LoadedPolicy,
-  loadPolicy,
-  MAX_POLICY_BYTES,
-  type PolicyOptions,
-} from '../../../policy/load/load.ts';
+import { type LoadedPolicy, MAX_POLICY_BYTES } from '../../../policy/load/load.ts';
 import { type Finding, issuesOf } from '../../../policy/source/finding.ts';
 import {
   formatSourceIssue,
   messageWithHints,
-  PolicyError,
   type SourceIssue,
 } from '../../../policy/source/source-issue.ts';
 import { lastmile } from '../../base/command-hint.ts';
 import { CliError, EXIT } from '../../common/errors/cli-error.ts';
+import { loadedPolicy } from '../../evidence/shared/loaded-policy.ts';
 import type { CliContext } from '../shared/context.ts';
 import { readFileBytes } from './files.ts';
 
@@ -47,23 +41,6 @@ export function warnOfFindings(context: CliContext, file: string, tolerated: rea
   context.warn?.(
     `a broker accepts this error only if its active policy has it: ${formatSourceIssue(first)}${findings.length > 1 ? more : ''}`,
   );
-}
-
-/** Validates a policy without compiling it. @throws CliError listing every error */
-export function loadedPolicy(
-  bytes: Uint8Array,
-  options: PolicyOptions,
-): { readonly loaded: LoadedPolicy; readonly hash: string } {
-  const loaded = loadPolicy(bytes, options);
-  requireValid(loaded);
-  return { loaded, hash: `sha256:${createHash('sha256').update(bytes).digest('hex')}` };
-}
-
-/** @throws CliError listing every error in the policy */
-export function requireValid({ issues }: LoadedPolicy): void {
-  if (issues.length === 0) return;
-  const cause = new PolicyError(issues);
-  throw new CliError(EXIT.failed, `the policy is invalid:\n${cause.message}`, { cause });
 }
 
 /** For a policy that a command has drafted. @throws CliError listing every error in it */

@@ -1,7 +1,8 @@
 /** Requests a log's next tiles while the caller checks one. A broker syncs an audit entry for each bundle that it serves. */
 
 import { parseTilePath, TILE_WIDTH, tilePath } from '../../audit/tlog/tile.ts';
-import { claimedSize, type ReadableEntries } from './log-entries.ts';
+import type { ReadableEntries } from '../../evidence/query/open-log.ts';
+import { claimedSize } from './log-entries.ts';
 
 const TILES_AHEAD = 4;
 

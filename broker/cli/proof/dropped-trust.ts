@@ -8,8 +8,9 @@ import { keyFingerprint } from '../../approvals/signatures/ssh-wire.ts';
 import { formatVerifierKey } from '../../audit/tlog/note.ts';
 import { CliError } from '../../common/errors/cli-error.ts';
 import { passkeyFingerprint } from '../../common/text/passkey-fingerprint.ts';
+import { publicKeySha256, type Trust } from '../../evidence/proof/trust-file.ts';
 import type { CliContext } from '../shared/context.ts';
-import { publicKeySha256, readTrust, type Trust } from './trust-file.ts';
+import { readTrust } from './read-trust.ts';
 
 /** Returns a warning for everything that `file` trusts and `next` does not. */
 export async function droppedTrustWarnings(

@@ -7,11 +7,11 @@ import type { LastmileClient, Signed } from '../../client/client.ts';
 import type { LogPosition } from '../../client/inputs-and-results.ts';
 import { LastmileError } from '../../client/transport/errors.ts';
 import { CliError, EXIT } from '../../common/errors/cli-error.ts';
+import { formatApproval, formatUse, type LoggedEntry, type Proof } from '../../evidence/proof/proof-file.ts';
 import type { GetReceiptResponse__Output } from '../../proto/gen/lastmile/v1/GetReceiptResponse.ts';
 import { writeOutput } from '../input/files.ts';
 import type { CliContext } from '../shared/context.ts';
 import { printable, write } from '../shared/output.ts';
-import { formatApproval, formatUse, type LoggedEntry, type Proof } from './proof-file.ts';
 
 const FORMAT = 'lastmile-proof-v1';
 

@@ -3,13 +3,13 @@
 import { realpath } from 'node:fs/promises';
 import { resolve } from 'node:path';
 import { CliError, EXIT } from '../../common/errors/cli-error.ts';
+import { type ApprovedFile, checkRelease, GateRefusal, type Release } from '../../evidence/proof/gate.ts';
+import type { Trust } from '../../evidence/proof/trust-file.ts';
 import { cannotRead, requireRegularFile } from '../input/files.ts';
 import { openRegularFile } from '../input/regular-file.ts';
 import type { CliContext } from '../shared/context.ts';
-import { type ApprovedFile, checkRelease, GateRefusal, type Release } from './gate.ts';
-import type { ProofReader } from './proof-file.ts';
+import type { ProofReader } from './proof-reader.ts';
 import { dropSidecars, readSignature, type Sidecars, sidecarsOf } from './sidecars.ts';
-import type { Trust } from './trust-file.ts';
 
 export interface Gate {
   readonly context: CliContext;

@@ -2,9 +2,9 @@
 
 import { existsSync } from 'node:fs';
 import { join, resolve } from 'node:path';
+import { listedNameProblem } from '../../evidence/proof/listed-names.ts';
 import type { ReleaseFile } from '../input/release-files.ts';
 import type { CliContext } from '../shared/context.ts';
-import { listedNameProblem } from './listed-names.ts';
 import { placeProblem } from './release-directory.ts';
 
 /**

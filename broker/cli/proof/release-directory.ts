@@ -2,10 +2,10 @@
 
 import { lstat, readdir } from 'node:fs/promises';
 import { join, relative, resolve } from 'node:path';
+import { isUtf8Name, leavesDirectory } from '../../evidence/proof/listed-names.ts';
 import { cannotRead } from '../input/files.ts';
 import type { CliContext } from '../shared/context.ts';
 import { type Refused, realPathOf } from './gate-files.ts';
-import { isUtf8Name, leavesDirectory } from './listed-names.ts';
 
 interface Found {
   /** The regular files, each as `join(directory, its path below the directory)`. */

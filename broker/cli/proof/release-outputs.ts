@@ -6,7 +6,7 @@ import { checkDerivedOutput, type DerivedOutput } from '../input/derived-output.
 import type { ReleaseFile } from '../input/release-files.ts';
 import type { CliContext } from '../shared/context.ts';
 import { targetId } from '../shared/output-target.ts';
-import { PROOF_FORM } from './proof-file.ts';
+import { PROOF_FORM } from './proof-reader.ts';
 import { dropSidecars, sidecarsOf } from './sidecars.ts';
 import { SIGNATURE_FORM } from './signature-form.ts';
 

@@ -2,16 +2,16 @@
 
 import type { Command } from 'commander';
 import { CliError, EXIT } from '../../common/errors/cli-error.ts';
+import { formatDigest, parseGivenDigest } from '../../evidence/proof/given-digest.ts';
 import { inputName, openInput, requireRegularFile } from '../input/files.ts';
 import type { Answer } from '../runner/answer.ts';
 import type { CliContext } from '../shared/context.ts';
 import { rejectUnusedOptions } from '../shared/unused-options.ts';
 import { answerForMany, answerForOne } from './gate-answer.ts';
 import { checkContent, checkFiles, type Gate, requireDistinct, withoutSidecars } from './gate-files.ts';
-import { formatDigest, parseGivenDigest } from './given-digest.ts';
-import { ProofReader } from './proof-file.ts';
+import { ProofReader } from './proof-reader.ts';
+import { readTrust } from './read-trust.ts';
 import { type Sidecars, sidecarsOf } from './sidecars.ts';
-import { readTrust } from './trust-file.ts';
 
 interface GateInput {
   readonly key: string;

@@ -9,6 +9,7 @@ import { existsSync } from 'node:fs';
 import { join, resolve } from 'node:path';
 import type { Manifest } from '../../approvals/request/manifest.ts';
 import { CliError, EXIT } from '../../common/errors/cli-error.ts';
+import { listedNameProblem } from '../../evidence/proof/listed-names.ts';
 import {
   checkFiles,
   type Gate,
@@ -19,7 +20,6 @@ import {
   type Verdict,
   withoutSidecars,
 } from './gate-files.ts';
-import { listedNameProblem } from './listed-names.ts';
 import { findRelease } from './release-directory.ts';
 import { sidecarsOf } from './sidecars.ts';
 

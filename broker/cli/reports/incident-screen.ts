@@ -1,13 +1,19 @@
 /** Summarizes an incident report for one screen. */
 
 import { textsOf } from '../../audit/history/verdict.ts';
-import { formatCount, formatTime } from '../document/format.ts';
+import { formatCount, formatTime } from '../../evidence/document/format.ts';
+import { detectorWarnings } from '../../evidence/reports/blocks.ts';
+import type { IncidentReport } from '../../evidence/reports/incident.ts';
+import {
+  NO_SUBJECT,
+  nothingOpen,
+  responseTime,
+  rotationCaveat,
+} from '../../evidence/reports/incident-document.ts';
+import { openingSentences } from '../../evidence/reports/incident-opening.ts';
+import { someOf, tally } from '../../evidence/shared/lists.ts';
 import { harmAndVerdict, keyUseList, otherUseLists } from '../investigation/impact/impact-screen.ts';
-import { type Screen, someOf, tally } from '../shared/screen.ts';
-import { detectorWarnings } from './blocks.ts';
-import type { IncidentReport } from './incident.ts';
-import { NO_SUBJECT, nothingOpen, responseTime, rotationCaveat } from './incident-document.ts';
-import { openingSentences } from './incident-opening.ts';
+import type { Screen } from '../shared/screen.ts';
 
 export function incidentScreen(report: IncidentReport & { readonly detector: string | null }): Screen {
   const { merged, open, start } = report;

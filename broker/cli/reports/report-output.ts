@@ -3,9 +3,9 @@
 import { extname } from 'node:path';
 import { type Gap, messagesOf } from '../../audit/history/verdict.ts';
 import { CliError, EXIT } from '../../common/errors/cli-error.ts';
-import type { Document } from '../document/document.ts';
-import { renderHtml } from '../document/html.ts';
-import { renderMarkdown } from '../document/markdown.ts';
+import type { Document } from '../../evidence/document/document.ts';
+import { renderHtml } from '../../evidence/document/html.ts';
+import { renderMarkdown } from '../../evidence/document/markdown.ts';
 import { renderTerminal } from '../document/terminal.ts';
 import type { Input } from '../runner/runner.ts';
 import type { FlagsOf } from '../shared/options.ts';

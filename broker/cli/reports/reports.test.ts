@@ -8,15 +8,15 @@ import { messagesOf } from '../../audit/history/verdict.ts';
 import type { Coverage, LogQueries } from '../../audit/query/queries.ts';
 import type { Sequencer } from '../../audit/sequencer.ts';
 import { Failure } from '../../common/errors/failure.ts';
-import { renderHtml } from '../document/html.ts';
-import { renderMarkdown } from '../document/markdown.ts';
-import { gatherIncident } from './incident.ts';
-import { incidentDocument } from './incident-document.ts';
+import { renderHtml } from '../../evidence/document/html.ts';
+import { renderMarkdown } from '../../evidence/document/markdown.ts';
+import { gatherIncident } from '../../evidence/reports/incident.ts';
+import { incidentDocument } from '../../evidence/reports/incident-document.ts';
+import { describeChange } from '../../evidence/reports/log-records.ts';
+import { overdueRotations } from '../../evidence/reports/overdue-rotations.ts';
+import { gatherPeriod, usesOverTime } from '../../evidence/reports/periodic/periodic.ts';
+import { periodicDocument } from '../../evidence/reports/periodic/periodic-document.ts';
 import { incidentScreen } from './incident-screen.ts';
-import { describeChange } from './log-records.ts';
-import { overdueRotations } from './overdue-rotations.ts';
-import { gatherPeriod, usesOverTime } from './periodic/periodic.ts';
-import { periodicDocument } from './periodic/periodic-document.ts';
 
 const THIEF = 'spiffe://example.org/thief';
 const [MINUTE, DAY] = [60_000, 86_400_000];
@@ -547,7 +547,7 @@ describe('audit report', () => {
     const answer = async () => ({ policy, keys, abilities: keys, rotations: [], now: now() });
     const gaps = [];
     const lost = logs({ start: { losses: [{ leaf: 1, since: '', until: now() }] } });
-    await overdueRotations({}, lost, gaps, { admin: answer, audit: answer });
+    await overdueRotations(lost, gaps, { admin: answer, audit: answer });
     expect(gaps).toMatchObject([{ key: 'k', message: expect.stringContaining('k may be overdue') }]);
   });
 
@@ -555,7 +555,7 @@ describe('audit report', () => {
     const policy = Buffer.from('version: 1\nkeys:\n  - { id: k, keys: [k], rotation: { every: 30d } }\n');
     const keys = [{ key: 'k', version: 1, state: 'active, frozen', createdAt: '2020-01-01T00:00:00.000Z' }];
     const answer = async () => ({ policy, keys, abilities: keys, rotations: [], now: now() });
-    const overdue = await overdueRotations({}, logs(), [], { admin: answer, audit: answer });
+    const overdue = await overdueRotations(logs(), [], { admin: answer, audit: answer });
     expect(overdue.keys).toMatchObject([{ key: 'k', version: 1 }]);
   });
 

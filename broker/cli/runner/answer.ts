@@ -1,6 +1,6 @@
 /** Lets each mode of a command, such as a check of a log or of a bundle, show and judge its own result. */
 
-import type { Omission } from '../shared/omissions.ts';
+import type { Omission } from '../../evidence/shared/omissions.ts';
 
 export interface Answer {
   readonly json: unknown;

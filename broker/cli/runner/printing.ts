@@ -1,8 +1,8 @@
 /** Prints a command's result in the chosen format, together with what it leaves out. */
 
+import { type Omission, omissionLines } from '../../evidence/shared/omissions.ts';
 import { writeOutput } from '../input/files.ts';
 import type { CliContext } from '../shared/context.ts';
-import { type Omission, omissionLines } from '../shared/omissions.ts';
 import { json, printable, printableLines, write } from '../shared/output.ts';
 import { withOutputTo } from '../shared/terminal-size.ts';
 

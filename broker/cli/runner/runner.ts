@@ -1,8 +1,8 @@
 /** Runs every command that asks the broker: it parses, connects, prints the result and sets the exit code. */
 
 import type { Command } from 'commander';
+import type { Omission } from '../../evidence/shared/omissions.ts';
 import type { CliContext } from '../shared/context.ts';
-import type { Omission } from '../shared/omissions.ts';
 import {
   type Arguments,
   type ArgumentsOf,

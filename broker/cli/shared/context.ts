@@ -3,8 +3,8 @@
 import type { Readable, Writable } from 'node:stream';
 import type { Command } from 'commander';
 import type { connectControl, ResponseObserver } from '../../client/control-client.ts';
+import type { Omission } from '../../evidence/shared/omissions.ts';
 import type { Confirmation__Output } from '../../proto/gen/lastmile/v1/Confirmation.ts';
-import type { Omission } from './omissions.ts';
 import type { OutputGuard } from './output-guard.ts';
 
 export interface CliContext {

@@ -5,10 +5,10 @@ import { InputFileError } from '../../base/decode.ts';
 import { LastmileError, type LastmileReason } from '../../client/transport/errors.ts';
 import { CliError, EXIT, type ExitCode } from '../../common/errors/cli-error.ts';
 import { formatWait } from '../../common/format-span.ts';
+import { explainCommand } from '../../evidence/shared/denied-request.ts';
 import { causeOf } from '../../proto/causes.ts';
 import { CAUSE_HINTS } from './cause-hints.ts';
 import { type CliCallerType, callerTypeOf } from './connection.ts';
-import { explainCommand } from './denied-request.ts';
 import { unlikeAdvice } from './layout.ts';
 import { printable } from './output.ts';
 

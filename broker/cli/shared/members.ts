@@ -2,9 +2,9 @@
 
 import type { ControlClient } from '../../client/control-client.ts';
 import { LastmileError } from '../../client/transport/errors.ts';
+import { isDenial } from '../../evidence/shared/denied-request.ts';
 import type { MemberAddress__Output } from '../../proto/gen/lastmile/v1/MemberAddress.ts';
 import type { CliContext } from './context.ts';
-import { isDenial } from './denied-request.ts';
 
 /** What a broker says about itself and its peers. */
 export interface MemberAnswer {

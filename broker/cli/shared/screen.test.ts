@@ -1,7 +1,8 @@
 import { expect, it } from 'vitest';
 import { lastmileLine } from '../../base/command-hint.ts';
 import { advice, suggest } from '../../common/advice.ts';
-import { screenText, someOf, tally } from './screen.ts';
+import { someOf, tally } from '../../evidence/shared/lists.ts';
+import { screenText } from './screen.ts';
 
 const many = (name) => Array.from({ length: 3000 }, (_, i) => `${name}-${i}`);
 const EMPTY = { conclusion: ['Fine.'], lists: [], details: 'the rest' };

@@ -1,15 +1,8 @@
 /** Fits a report on one screen: its gaps, its conclusion, and as much of each list as there is room for. */
 
 import { distinctTexts, type Text } from '../../common/advice.ts';
+import { FEW, type ScreenList } from '../../evidence/shared/lists.ts';
 import { listItem, paragraph, shortened, wrappedFields } from './layout.ts';
-
-export interface ScreenList {
-  readonly title: string;
-  /** Most urgent first. The command of a `commandStep` gets its own lines. */
-  readonly items: readonly Text[];
-  /** How many items are shown even on a full screen. By default, one. */
-  readonly least?: number;
-}
 
 /** Every string is plain text, which is escaped and wrapped. */
 export interface Screen {
@@ -25,7 +18,6 @@ export interface Screen {
 }
 
 const SCREEN_LINES = 36;
-const FEW = 3;
 /** About six lines, and three. */
 const PARAGRAPH_LENGTH = 500;
 export const ITEM_LENGTH = 280;
@@ -49,23 +41,6 @@ export function screenText(screen: Screen): string {
     }
   }
   return text();
-}
-
-/** Names the first few distinct values, as in `a, b, c and 12 more`. @param total their number, if `names` has only some */
-export function someOf(names: Iterable<string>, most: number = FEW, total?: number): string {
-  const all = [...new Set(names)];
-  const shown = all.slice(0, most);
-  const rest = (total ?? all.length) - shown.length;
-  return rest > 0 ? `${shown.join(', ')} and ${rest} more` : shown.join(', ');
-}
-
-/** Groups rows into items such as `canary (12)`, largest first. A row without a count is one. */
-export function tally<Row extends object>(rows: readonly Row[], nameOf: (row: Row) => string): string[] {
-  const countOf = (row: Row): number => ('count' in row ? Number(row.count) : 1);
-  return [...Map.groupBy(rows, nameOf)]
-    .map(([name, own]) => ({ name, count: own.reduce((sum, row) => sum + countOf(row), 0) }))
-    .sort((a, b) => b.count - a.count)
-    .map(({ name, count }) => `${name} (${count.toLocaleString('en-US')})`);
 }
 
 /** Returns the first few distinct lines, and one that counts the others. */

@@ -3,7 +3,7 @@
 import { hash } from 'node:crypto';
 import type { ControlClient } from '../../client/control-client.ts';
 import { LastmileError } from '../../client/transport/errors.ts';
-import { isDenial } from './denied-request.ts';
+import { isDenial } from '../../evidence/shared/denied-request.ts';
 
 interface StoredPolicy {
   readonly policyHash: string;

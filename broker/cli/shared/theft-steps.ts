@@ -9,14 +9,6 @@ const CACHES = 'Restart every service that caches data keys of this key';
 const PERMANENT =
   'No step undoes this: the thief can read the copies that they already have, and a value that they forge before its conversion is converted like a genuine one.';
 
-/** For a report from the audit log, which cannot be sure of the key's present versions. */
-export function recoveryStep(key: string, version: number): Text {
-  return commandStep(
-    `Replace the data keys of ${key}, also in rewrapped data, and then stop its old versions from decrypting. This prints the commands that remain`,
-    lastmileLine`keys outstanding ${key}@${version}`,
-  );
-}
-
 /** Returns the steps for each key, by its latest response. @param reason the `--reason` of each command */
 export function recoveryText(
   responses: readonly { readonly recovery?: Recovery | null }[],

@@ -3,8 +3,8 @@
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
 import { AuditLogFixture, draftOf } from '../../../test/fakes/audit/audit-log-fixture.ts';
 import type { Sequencer } from '../../audit/sequencer.ts';
-import { containmentOf } from '../../cli/investigation/impact/containment.ts';
-import { nextSteps } from '../../cli/investigation/impact/next-steps.ts';
+import { containmentOf } from '../../evidence/impact/containment.ts';
+import { nextSteps } from '../../evidence/impact/next-steps.ts';
 import { mergeFacts } from './assessment.ts';
 import { assessImpact } from './impact.ts';
 import type { SuspectKind } from './report.ts';

@@ -5,12 +5,12 @@ import { expect, it, onTestFinished } from 'vitest';
 import { AuditLogFixture, draftOf } from '../../../test/fakes/audit/audit-log-fixture.ts';
 import { mergedLog } from '../../audit/query/multi-log.ts';
 import { impact as impactView } from '../../cli/console/views/impact.ts';
-import { plainText } from '../../cli/document/builders.ts';
-import { renderMarkdown } from '../../cli/document/markdown.ts';
-import { conclusionOf } from '../../cli/investigation/impact/conclusion.ts';
-import { RECORD_TITLES } from '../../cli/investigation/impact/record-harm.ts';
-import { gatherIncident } from '../../cli/reports/incident.ts';
-import { incidentDocument } from '../../cli/reports/incident-document.ts';
+import { plainText } from '../../evidence/document/builders.ts';
+import { renderMarkdown } from '../../evidence/document/markdown.ts';
+import { conclusionOf } from '../../evidence/impact/conclusion.ts';
+import { RECORD_TITLES } from '../../evidence/impact/record-harm.ts';
+import { gatherIncident } from '../../evidence/reports/incident.ts';
+import { incidentDocument } from '../../evidence/reports/incident-document.ts';
 import { mergeFacts } from './assessment.ts';
 import { assessImpact } from './impact.ts';
 

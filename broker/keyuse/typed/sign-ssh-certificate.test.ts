@@ -4,7 +4,7 @@ import { describe, expect, it } from 'vitest';
 import { readApproverKey } from '../../../policy/load/approver-key.ts';
 import { parseSshCertificate } from '../../../policy/load/ssh-key.ts';
 import { typedSigner } from '../../../test/fakes/key-use/typed-signer.ts';
-import { signaturesIn } from '../../cli/investigation/find/signature-file.ts';
+import { signaturesIn } from '../../evidence/find/signature-file.ts';
 import { sshKeyBlob, sshStrings } from '../../proto/ssh-format.ts';
 import { factsForApprovers } from '../content-for-approvers.ts';
 import { sshCertificateRequest } from './sign-ssh-certificate.ts';

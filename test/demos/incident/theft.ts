@@ -4,8 +4,8 @@ import { equal, ok } from 'node:assert/strict';
 import { mkdir } from 'node:fs/promises';
 import { join } from 'node:path';
 import { pathToFileURL } from 'node:url';
-import type { Containment } from '../../../broker/cli/investigation/impact/containment.ts';
 import { table } from '../../../broker/cli/shared/output.ts';
+import type { Containment } from '../../../broker/evidence/impact/containment.ts';
 import { runLastmile } from '../../fakes/instance/instance.ts';
 import {
   fingerprint,

@@ -2,8 +2,8 @@
 
 import { onTestFinished } from 'vitest';
 import { History } from '../../../broker/audit/history/history.ts';
-import { accessChanges } from '../../../broker/cli/reports/access-history/access-changes.ts';
-import { accessAt } from '../../../broker/cli/reports/access-history/past-access.ts';
+import { accessChanges } from '../../../broker/evidence/reports/access-history/access-changes.ts';
+import { accessAt } from '../../../broker/evidence/reports/access-history/past-access.ts';
 import { policyHash } from '../../../broker/server/policy/history.ts';
 import { diffPolicies } from '../../../policy/diff/diff.ts';
 import { diffLines } from '../../../policy/diff/format-diff.ts';

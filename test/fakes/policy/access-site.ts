@@ -3,9 +3,9 @@
 import { onTestFinished } from 'vitest';
 import { ROUTES } from '../../../broker/cli/console/routes.ts';
 import { periodOf } from '../../../broker/cli/console/views/period.ts';
-import { plainText } from '../../../broker/cli/document/builders.ts';
-import { renderMarkdown } from '../../../broker/cli/document/markdown.ts';
 import { LastmileError } from '../../../broker/client/transport/errors.ts';
+import { plainText } from '../../../broker/evidence/document/builders.ts';
+import { renderMarkdown } from '../../../broker/evidence/document/markdown.ts';
 import { policyHash } from '../../../broker/server/policy/history.ts';
 import { diffPolicies } from '../../../policy/diff/diff.ts';
 import { diffLines } from '../../../policy/diff/format-diff.ts';

@@ -7,7 +7,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect, it } from 'vitest';
 import { stringify } from 'yaml';
-import { MAX_TRUST_BYTES, parseTrust } from '../../../broker/cli/proof/trust-file.ts';
+import { MAX_TRUST_BYTES, parseTrust } from '../../../broker/evidence/proof/trust-file.ts';
 import { makeLogSigner } from '../../fakes/audit/log-signer.ts';
 import { jwsVoter } from '../../fakes/bundle-voters.ts';
 import { MAIN } from '../../fakes/instance/instance.ts';

@@ -1,6 +1,6 @@
 import { expect, it } from 'vitest';
+import { lookUp } from '../../../evidence/find/lookup.ts';
 import { requestIdClaiming } from '../../../proto/file-claim.ts';
-import { lookUp } from '../../investigation/find/lookup.ts';
 
 const FILE = Buffer.alloc(32, 1);
 

@@ -5,23 +5,21 @@ import { distinctGaps, type Gap, unreadGaps } from '../../../audit/history/verdi
 import type { Coverage } from '../../../audit/query/queries.ts';
 import { lastmile } from '../../../base/command-hint.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
+import { asksForReads, findItems, isAboutReads, type Search } from '../../../evidence/find/find-items.ts';
+import { type JudgedFinding, labelOf, uncheckedText } from '../../../evidence/find/judged-finding.ts';
+import { isMade, isPartial, VERDICTS } from '../../../evidence/find/lookup.ts';
+import type { ReadSearch } from '../../../evidence/find/reads/reads.ts';
+import { hasReads, isOriginShown } from '../../../evidence/find/reads-summary.ts';
+import { unreadApprovers } from '../../../evidence/query/approvers.ts';
+import type { OpenHistory } from '../../../evidence/query/open-log.ts';
+import { withSerialsIn } from '../../../evidence/query/token-names.ts';
+import { namesToCheck, unknownNames, unknownNamesJson } from '../../../evidence/query/unknown-names.ts';
 import { LIST_OPTIONS } from '../../input/list.ts';
 import { timeOrAgo } from '../../input/time.ts';
-import { asksForReads, findItems, isAboutReads, type Search } from '../../investigation/find/find-items.ts';
 import { findingSummary, findingsSummary } from '../../investigation/find/findings-summary.ts';
-import {
-  findingRows,
-  findingText,
-  type JudgedFinding,
-  labelOf,
-  uncheckedText,
-} from '../../investigation/find/findings-text.ts';
-import { isMade, isPartial, VERDICTS } from '../../investigation/find/lookup.ts';
-import type { ReadSearch } from '../../investigation/find/reads/reads.ts';
-import { hasReads, isOriginShown } from '../../investigation/find/reads-summary.ts';
+import { findingRows, findingText } from '../../investigation/find/findings-text.ts';
 import { readsCsv, readsText } from '../../investigation/find/reads-text.ts';
 import { readSearchItems } from '../../investigation/find/search-items.ts';
-import { unreadApprovers } from '../../investigation/query/approvers.ts';
 import { FORMAT } from '../../investigation/query/entry-records.ts';
 import { FILTER_OPTIONS, filterFromOptions } from '../../investigation/query/filter-options.ts';
 import {
@@ -29,14 +27,8 @@ import {
   requireComplete,
   requireCompleteListing,
 } from '../../investigation/query/gap-output.ts';
-import { ALSO, HISTORY, type OpenHistory } from '../../investigation/query/open-history.ts';
-import { withSerialsIn } from '../../investigation/query/token-names.ts';
-import {
-  namesToCheck,
-  unknownNames,
-  unknownNamesJson,
-  unknownNamesText,
-} from '../../investigation/query/unknown-names.ts';
+import { ALSO, HISTORY } from '../../investigation/query/open-history.ts';
+import { unknownNamesText } from '../../investigation/query/unknown-names-text.ts';
 import { commandsOf } from '../../runner/runner.ts';
 import type { CliContext } from '../../shared/context.ts';
 import { json } from '../../shared/output.ts';

@@ -4,23 +4,19 @@ import type { Command } from 'commander';
 import type { NamedLog } from '../../../audit/query/multi-log.ts';
 import { allPages } from '../../../audit/query/queries.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
+import { containmentOf } from '../../../evidence/impact/containment.ts';
+import { omittedRows } from '../../../evidence/impact/tables.ts';
+import { gapAdvice } from '../../../evidence/query/gap-remedies.ts';
+import { type AskedName, unknownNames, unknownNamesJson } from '../../../evidence/query/unknown-names.ts';
+import { linkedPeople } from '../../../evidence/reports/linked-people.ts';
 import type { ImpactQuery, Suspect } from '../../../incident/impact/report.ts';
 import { writeOutput } from '../../input/files.ts';
-import { containmentOf } from '../../investigation/impact/containment.ts';
 import { impactScreen } from '../../investigation/impact/impact-screen.ts';
 import { reportText } from '../../investigation/impact/report-text.ts';
 import { parseImpactQuery, SELECTOR_OPTIONS } from '../../investigation/impact/selectors.ts';
-import { omittedRows } from '../../investigation/impact/tables.ts';
-import { gapAdvice } from '../../investigation/query/gap-output.ts';
 import { ALSO, HISTORY } from '../../investigation/query/open-history.ts';
-import {
-  type AskedName,
-  unknownNames,
-  unknownNamesJson,
-  unknownNamesText,
-} from '../../investigation/query/unknown-names.ts';
-import { linkedPeople } from '../../reports/linked-people.ts';
-import { notIncludedText } from '../../reports/linked-powers.ts';
+import { unknownNamesText } from '../../investigation/query/unknown-names-text.ts';
+import { notIncludedText } from '../../reports/linked-powers-text.ts';
 import { isBrief, requireComplete } from '../../reports/report-output.ts';
 import { commandsOf } from '../../runner/runner.ts';
 import type { CliContext } from '../../shared/context.ts';
@@ -104,7 +100,7 @@ function nameOf({ kind, name }: Suspect): AskedName[] {
 }
 
 async function assess(logs: readonly NamedLog[], query: ImpactQuery) {
-  const { assessCompromise } = await import('../../investigation/impact/theft.ts');
+  const { assessCompromise } = await import('../../../evidence/impact/theft.ts');
   const { assessed, merged } = await assessCompromise(logs, query, Date.now());
   async function* entryLines(): AsyncGenerator<Uint8Array> {
     for (const [i, { report, affected }] of assessed.entries()) {

@@ -4,10 +4,10 @@ import type { Command } from 'commander';
 import { messagesOf } from '../../../audit/history/verdict.ts';
 import { lastmile } from '../../../base/command-hint.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
+import type { OpenLog } from '../../../evidence/query/open-log.ts';
+import type { PostureReport } from '../../../evidence/reports/posture/report.ts';
 import { readTextFile } from '../../input/files.ts';
 import { ALSO, LIVE_HISTORY } from '../../investigation/query/open-history.ts';
-import type { OpenLog } from '../../investigation/query/open-log.ts';
-import type { PostureReport } from '../../reports/posture/report.ts';
 import {
   adviceFor,
   formatOf,
@@ -42,7 +42,9 @@ export function addAuditPosture(audit: Command, context: CliContext): void {
     prepare: requireOneFormat,
     async run({ history }, input) {
       const { baseline, out = '-', json } = input.flags;
-      const { omittedRemedies, postureDocument } = await import('../../reports/posture/report.ts');
+      const { omittedRemedies, postureDocument } = await import(
+        '../../../evidence/reports/posture/report.ts'
+      );
       const data = await history.report((logs) => checkPosture(context, logs, baseline));
       // A report in a file may never be read.
       if (out !== '-' && json !== true) {
@@ -67,17 +69,17 @@ async function checkPosture(
   logs: readonly OpenLog[],
   file: string | undefined,
 ): Promise<PostureReport> {
-  const { parseBaseline } = await import('../../reports/posture/baseline.ts');
-  const { collectPosture } = await import('../../reports/posture/facts.ts');
-  const { lineageOf } = await import('../../reports/posture/lineage.ts');
-  const { postureReport } = await import('../../reports/posture/report.ts');
+  const { parseBaseline } = await import('../../../evidence/reports/posture/baseline.ts');
+  const { collectPosture } = await import('../../../evidence/reports/posture/facts.ts');
+  const { lineageOf } = await import('../../../evidence/reports/posture/lineage.ts');
+  const { postureReport } = await import('../../../evidence/reports/posture/report.ts');
   const origins = logs.map(({ origin }) => origin);
   const lineage = await lineageOf(logs);
   const baseline =
     file === undefined
       ? undefined
       : parseBaseline(await readTextFile(context, file, MAX_BASELINE_BYTES), file, origins, lineage);
-  return postureReport(await collectPosture(context, logs, lineage, Date.now()), baseline, lineage);
+  return postureReport(await collectPosture(logs, lineage, Date.now()), baseline, lineage);
 }
 
 /**

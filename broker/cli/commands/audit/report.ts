@@ -2,9 +2,10 @@
 
 import type { Command } from 'commander';
 import { acceptAdvice } from '../../../audit/history/gap-advice.ts';
+import { gatherReport } from '../../../evidence/reports/gather.ts';
+import { storedPolicy } from '../../../evidence/reports/stored-policy.ts';
 import { requireRange, timeOrAgo } from '../../input/time.ts';
 import { ALSO, HISTORY } from '../../investigation/query/open-history.ts';
-import { gatherReport } from '../../reports/gather.ts';
 import {
   formatOf,
   REPORT_OPTIONS,
@@ -12,7 +13,6 @@ import {
   reportVerdict,
   requireOneFormat,
 } from '../../reports/report-output.ts';
-import { storedPolicy } from '../../reports/stored-policy.ts';
 import { commandsOf } from '../../runner/runner.ts';
 import type { CliContext } from '../../shared/context.ts';
 import { screenText } from '../../shared/screen.ts';
@@ -46,16 +46,18 @@ export function addAuditReport(audit: Command, context: CliContext): void {
       return { period, format: formatOf(input) };
     },
     async run(opened, { prepared: { period, format } }) {
-      const { addGaps, gatherPeriod, usesOverTime } = await import('../../reports/periodic/periodic.ts');
-      const { periodicDocument } = await import('../../reports/periodic/periodic-document.ts');
-      const { overdueRotations } = await import('../../reports/overdue-rotations.ts');
+      const { addGaps, gatherPeriod, usesOverTime } = await import(
+        '../../../evidence/reports/periodic/periodic.ts'
+      );
+      const { periodicDocument } = await import('../../../evidence/reports/periodic/periodic-document.ts');
+      const { overdueRotations } = await import('../../../evidence/reports/overdue-rotations.ts');
       const report = await gatherReport(opened, async (logs, client) => {
         // As a Markdown table, the chart alone would fill the page.
         const timeline = format === 'html' ? await usesOverTime(logs, period) : undefined;
         const found = await gatherPeriod(logs, period, Date.now(), (hash) =>
           storedPolicy(opened.brokers, hash),
         );
-        const overdue = await overdueRotations(context, logs, found.gaps, client, (gap) =>
+        const overdue = await overdueRotations(logs, found.gaps, client, (gap) =>
           addGaps(found, [gap], 0, acceptAdvice),
         );
         return { ...found, timeline, overdueRotations: overdue };

@@ -9,9 +9,9 @@ import { readPruned } from '../../../audit/tlog/pruned.ts';
 import { verifyLog } from '../../../audit/tlog/verify/verify-log.ts';
 import { lastmile } from '../../../base/command-hint.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
+import type { ReadableEntries } from '../../../evidence/query/open-log.ts';
 import { FinalTotalsBuilder } from '../../../keys/cluster/final-totals.ts';
 import type { FinalLog, VersionTotals } from '../../../state/tables/final-log-rows.ts';
-import type { ReadableEntries } from '../../input/log-entries.ts';
 import {
   BACKUP_MARKER,
   logWithUnpublished,

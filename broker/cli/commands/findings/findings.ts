@@ -5,16 +5,21 @@ import { firstEntries } from '../../../audit/query/queries.ts';
 import { commandName, lastmile, lastmileLine } from '../../../base/command-hint.ts';
 import { advice, suggest, type Text } from '../../../common/advice.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
+import {
+  citedCaller,
+  patternText,
+  responseText,
+  severityText,
+} from '../../../evidence/document/finding-text.ts';
+import type { Broker } from '../../../evidence/query/cluster-client.ts';
+import { isDenial } from '../../../evidence/shared/denied-request.ts';
 import { severityOf } from '../../../incident/anomaly/severity.ts';
 import type { AnomalyFinding__Output } from '../../../proto/gen/lastmile/v1/AnomalyFinding.ts';
 import type { ListFindingsResponse__Output } from '../../../proto/gen/lastmile/v1/ListFindingsResponse.ts';
-import { citedCaller, patternText, responseText, severityText } from '../../document/finding-text.ts';
 import { brokerQueries } from '../../investigation/query/broker-queries.ts';
 import { CLUSTER } from '../../investigation/query/cluster.ts';
-import type { Broker } from '../../investigation/query/cluster-client.ts';
 import { commandsOf } from '../../runner/runner.ts';
 import type { CliContext } from '../../shared/context.ts';
-import { isDenial } from '../../shared/denied-request.ts';
 import { paragraph, wrappedFields } from '../../shared/layout.ts';
 import { json } from '../../shared/output.ts';
 import { addExpectedFindings } from './expected-findings.ts';

@@ -3,6 +3,7 @@
 import { gapText } from '../../../audit/history/gap-advice.ts';
 import { commandName, lastmile } from '../../../base/command-hint.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
+import type { ClusterClient } from '../../../evidence/query/cluster-client.ts';
 import {
   CUT_OFF,
   type CutOff,
@@ -10,7 +11,6 @@ import {
   cutOffsIn,
   MAX_ADMITTED_KEYS,
 } from '../../../state/cut-offs.ts';
-import type { ClusterClient } from '../../investigation/query/cluster-client.ts';
 import type { CliContext } from '../../shared/context.ts';
 import { printable } from '../../shared/output.ts';
 import type { CredentialSearch, SeenCredential } from './seen-credentials.ts';

@@ -3,10 +3,11 @@
 import { textsOf, verdictOf } from '../../../audit/history/verdict.ts';
 import { type CommandLine, lastmileLine } from '../../../base/command-hint.ts';
 import { commandStep } from '../../../common/advice.ts';
+import { formatCount, formatTime } from '../../../evidence/document/format.ts';
+import { someOf } from '../../../evidence/shared/lists.ts';
 import { currentVersion } from '../../../keys/current-version.ts';
 import type { KeyVersion__Output } from '../../../proto/gen/lastmile/v1/KeyVersion.ts';
-import { formatCount, formatTime } from '../../document/format.ts';
-import { screenText, someOf } from '../../shared/screen.ts';
+import { screenText } from '../../shared/screen.ts';
 import { type Inventory, type InventoryObject, keyObjects } from './token-inventory.ts';
 
 const EXPOSED = ', MAY BE COPIED';

@@ -3,6 +3,7 @@
 import type { Command } from 'commander';
 import { lastmile } from '../../../base/command-hint.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
+import type { Omission } from '../../../evidence/shared/omissions.ts';
 import { destroyCommand } from '../../../keys/destruction/destroy-command.ts';
 import type { DestroyKeyVersionResponse__Output } from '../../../proto/gen/lastmile/v1/DestroyKeyVersionResponse.ts';
 import type { GetOutstandingResponse__Output } from '../../../proto/gen/lastmile/v1/GetOutstandingResponse.ts';
@@ -12,7 +13,6 @@ import { changeEach, EACH_OUTCOME } from '../../runner/each-subject.ts';
 import { commandsOf } from '../../runner/runner.ts';
 import { REASON } from '../../shared/common-options.ts';
 import type { CliContext } from '../../shared/context.ts';
-import type { Omission } from '../../shared/omissions.ts';
 import { printable, table, write } from '../../shared/output.ts';
 import { recoveryText } from '../../shared/theft-steps.ts';
 import { distinctVersions, parseKeyVersionArgument } from './key-lifecycle.ts';

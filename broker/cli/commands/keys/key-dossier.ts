@@ -5,25 +5,33 @@ import type { Command } from 'commander';
 import { isKeyName } from '../../../../policy/names/key-name.ts';
 import { parseEntry } from '../../../audit/entry/entry-format.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
+import type { KeyAttestation } from '../../../evidence/key-attestation/attestation.ts';
+import { readEvidence, readRoots } from '../../../evidence/key-attestation/evidence-files.ts';
+import {
+  verifyAttestations,
+  verifyContents,
+  withoutOtherKeys,
+} from '../../../evidence/key-attestation/verify.ts';
+import { assess } from '../../../evidence/reports/dossier/assess.ts';
+import { requireAllMatched } from '../../../evidence/reports/dossier/attested-versions.ts';
+import { collectFacts, type KeyFacts } from '../../../evidence/reports/dossier/collect.ts';
+import { type Dossier, dossierDocument } from '../../../evidence/reports/dossier/dossier-document.ts';
+import { embeddedEvidence } from '../../../evidence/reports/dossier/embedded-evidence.ts';
+import { keysInFacts } from '../../../evidence/reports/dossier/public-keys.ts';
+import { fetchReceipts } from '../../../evidence/reports/dossier/receipts.ts';
+import {
+  attestationVerdict,
+  requireAttested,
+  unattestedText,
+} from '../../../evidence/reports/dossier/verdict.ts';
 import { repeatable } from '../../input/arguments.ts';
 import { ALSO, clientOf, LIVE_HISTORY } from '../../investigation/query/open-history.ts';
-import type { KeyAttestation } from '../../key-attestation/attestation.ts';
-import { readEvidence, readRoots } from '../../key-attestation/evidence-files.ts';
-import { verifyAttestations, verifyContents, withoutOtherKeys } from '../../key-attestation/verify.ts';
-import { assess } from '../../reports/dossier/assess.ts';
-import { requireAllMatched } from '../../reports/dossier/attested-versions.ts';
-import { collectFacts, type KeyFacts } from '../../reports/dossier/collect.ts';
-import { type Dossier, dossierDocument } from '../../reports/dossier/dossier-document.ts';
 import { dossierScreen } from '../../reports/dossier/dossier-screen.ts';
-import { embeddedEvidence } from '../../reports/dossier/embedded-evidence.ts';
 import {
   ATTESTATION_TRUST,
   readEvidenceFiles,
   warnOfPrivateKeys,
 } from '../../reports/dossier/evidence-files.ts';
-import { keysInFacts } from '../../reports/dossier/public-keys.ts';
-import { fetchReceipts } from '../../reports/dossier/receipts.ts';
-import { attestationVerdict, requireAttested, unattestedText } from '../../reports/dossier/verdict.ts';
 import {
   adviceFor,
   isBrief,

@@ -3,9 +3,9 @@
 import type { Command } from 'commander';
 import { commandName, lastmile } from '../../../base/command-hint.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
+import { formatTime } from '../../../evidence/document/format.ts';
 import type { Rotation__Output } from '../../../proto/gen/lastmile/v1/Rotation.ts';
 import { KEY_GENERATION_SECONDS } from '../../../proto/methods.ts';
-import { formatTime } from '../../document/format.ts';
 import { CONTROL } from '../../runner/connections.ts';
 import { changeEach, EACH_OUTCOME } from '../../runner/each-subject.ts';
 import { commandsOf } from '../../runner/runner.ts';

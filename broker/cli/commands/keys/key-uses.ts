@@ -12,12 +12,12 @@ import { useTotals } from '../../../audit/reader/use-totals.ts';
 import { lastmile } from '../../../base/command-hint.ts';
 import type { ControlClient } from '../../../client/control-client.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
+import type { OpenLog } from '../../../evidence/query/open-log.ts';
+import { isDenial } from '../../../evidence/shared/denied-request.ts';
 import { earliestUse } from '../../../keys/provenance.ts';
 import type { UseTotal__Output } from '../../../proto/gen/lastmile/v1/UseTotal.ts';
 import { timeOrAgo } from '../../input/time.ts';
 import { omittedLogsText } from '../../investigation/query/gap-output.ts';
-import type { OpenLog } from '../../investigation/query/open-log.ts';
-import { isDenial } from '../../shared/denied-request.ts';
 import { printable, table } from '../../shared/output.ts';
 
 interface Uses {

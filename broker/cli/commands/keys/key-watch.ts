@@ -2,11 +2,11 @@
 
 import type { Command } from 'commander';
 import type { LastmileClient, WatchedKey, WatchedVersion } from '../../../client/client.ts';
+import { omissionLines } from '../../../evidence/shared/omissions.ts';
 import { collect, positiveInteger } from '../../input/arguments.ts';
 import { WORKLOAD } from '../../runner/connections.ts';
 import { commandsOf } from '../../runner/runner.ts';
 import type { CliContext } from '../../shared/context.ts';
-import { omissionLines } from '../../shared/omissions.ts';
 import { json, printable, write } from '../../shared/output.ts';
 
 interface Changes {

@@ -10,16 +10,13 @@ import { powersBeyond } from '../../../../policy/review/person-access.ts';
 import { spiffeIdOrUndefined } from '../../../../policy/rule/scope.ts';
 import { LastmileError } from '../../../client/transport/errors.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
+import { type Access, modelOf } from '../../../evidence/query/active-policy.ts';
+import { type UnknownName, unknownNames, unknownNamesJson } from '../../../evidence/query/unknown-names.ts';
 import { seconds } from '../../input/arguments.ts';
 import { type HistoryFlags, withHistory } from '../../investigation/query/open-history.ts';
-import { type Access, modelOf, reviewedPolicy } from '../../investigation/query/reviewed-policy.ts';
-import {
-  type UnknownName,
-  unknownNames,
-  unknownNamesJson,
-  unknownNamesText,
-} from '../../investigation/query/unknown-names.ts';
-import { notIncludedText } from '../../reports/linked-powers.ts';
+import { reviewedPolicy } from '../../investigation/query/reviewed-policy.ts';
+import { unknownNamesText } from '../../investigation/query/unknown-names-text.ts';
+import { notIncludedText } from '../../reports/linked-powers-text.ts';
 import { CONTROL } from '../../runner/connections.ts';
 import { commandsOf } from '../../runner/runner.ts';
 import type { CliContext } from '../../shared/context.ts';

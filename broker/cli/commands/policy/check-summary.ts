@@ -2,8 +2,9 @@
 
 import type { PolicyCheck } from '../../../../policy/load/check.ts';
 import { messageWithHints, type SourceIssue } from '../../../../policy/source/source-issue.ts';
+import { someOf } from '../../../evidence/shared/lists.ts';
 import { paragraph } from '../../shared/layout.ts';
-import { screenText, someOf } from '../../shared/screen.ts';
+import { screenText } from '../../shared/screen.ts';
 
 /** Matches the paths of warnings about an approval, a limit or a denial, which may protect less than it seems to. */
 const PROTECTION = /^(?:governance|lifecycle)|\.quorum|\.(?:operations|mode|statements|limits)$/;

@@ -18,6 +18,7 @@ import {
 } from '../../../../policy/replay/explain.ts';
 import type { ControlClient } from '../../../client/control-client.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
+import { unknownNames } from '../../../evidence/query/unknown-names.ts';
 import { collect, count } from '../../input/arguments.ts';
 import { CONTEXT_OPTIONS } from '../../input/context-options.ts';
 import { encryptionContextOptions } from '../../input/encryption-options.ts';
@@ -25,7 +26,7 @@ import { readTextFile } from '../../input/files.ts';
 import { policyOf } from '../../input/policy-file.ts';
 import { absoluteTime } from '../../input/time.ts';
 import { withHistory } from '../../investigation/query/open-history.ts';
-import { unknownNames, unknownNamesText } from '../../investigation/query/unknown-names.ts';
+import { unknownNamesText } from '../../investigation/query/unknown-names-text.ts';
 import { CONTROL, onDemand } from '../../runner/connections.ts';
 import { commandsOf, type Input } from '../../runner/runner.ts';
 import type { CliContext } from '../../shared/context.ts';

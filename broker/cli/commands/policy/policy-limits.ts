@@ -2,11 +2,11 @@
 
 import type { Command } from 'commander';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
+import { budgetState } from '../../../evidence/shared/budget-state.ts';
 import type { BudgetCounter__Output } from '../../../proto/gen/lastmile/v1/BudgetCounter.ts';
 import { positiveInteger } from '../../input/arguments.ts';
 import { CONTROL } from '../../runner/connections.ts';
 import { commandsOf } from '../../runner/runner.ts';
-import { budgetState } from '../../shared/budget-state.ts';
 import type { CliContext } from '../../shared/context.ts';
 import { table } from '../../shared/output.ts';
 

@@ -11,6 +11,7 @@ import { acceptsLoss, lostHistoryAfter, restoreIn } from '../../../audit/query/l
 import { mergeByTime } from '../../../audit/query/multi-log.ts';
 import type { AcceptedGap, Coverage, LogLoss, LogQueries, LogStart } from '../../../audit/query/queries.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
+import type { OpenHistory, OpenLog } from '../../../evidence/query/open-log.ts';
 import { collect } from '../../input/arguments.ts';
 import { entriesSince, withReadProgress } from '../../input/log-entries.ts';
 import { policyOf } from '../../input/policy-file.ts';
@@ -21,10 +22,8 @@ import {
   ALSO,
   type HistoryFlags,
   LIVE_HISTORY,
-  type OpenHistory,
   selectsOneBroker,
 } from '../../investigation/query/open-history.ts';
-import type { OpenLog } from '../../investigation/query/open-log.ts';
 import type { Connection } from '../../runner/connections.ts';
 import { commandsOf, type Input } from '../../runner/runner.ts';
 import { OUT } from '../../shared/common-options.ts';

@@ -10,12 +10,18 @@ import { matchesPattern, spiffeIdSegments } from '../../../../policy/rule/patter
 import { spiffeIdOrUndefined } from '../../../../policy/rule/scope.ts';
 import { composePolicy } from '../../../../policy/tenants/compose.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
+import {
+  MAX_TRUST_BYTES,
+  parsePublicKey,
+  parseTrust,
+  type TrustDocument,
+} from '../../../evidence/proof/trust-file.ts';
+import { requireValid } from '../../../evidence/shared/loaded-policy.ts';
 import { collect, repeatable } from '../../input/arguments.ts';
 import { readFileBytes, readTextFile, writeOutput } from '../../input/files.ts';
-import { requireValid, warnOfFindings } from '../../input/policy-file.ts';
+import { warnOfFindings } from '../../input/policy-file.ts';
 import { readVerifierKeys, verifierKeyOptions } from '../../input/verifier-key.ts';
 import { droppedTrustWarnings } from '../../proof/dropped-trust.ts';
-import { MAX_TRUST_BYTES, parsePublicKey, parseTrust, type TrustDocument } from '../../proof/trust-file.ts';
 import { jsonOption } from '../../shared/common-options.ts';
 import type { CliContext } from '../../shared/context.ts';
 import { addOptions, type FlagsOf } from '../../shared/options.ts';

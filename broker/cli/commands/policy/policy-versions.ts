@@ -5,6 +5,7 @@ import { authorText, overrideText } from '../../../audit/entry/policy-author.ts'
 import { commandName, lastmile } from '../../../base/command-hint.ts';
 import { decodeForEditing } from '../../../base/decode.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
+import type { Omission } from '../../../evidence/shared/omissions.ts';
 import type { PolicyActivation__Output } from '../../../proto/gen/lastmile/v1/PolicyActivation.ts';
 import { isInstancePolicy, recordBase } from '../../broker-files/file-base.ts';
 import { reportCaughtUp } from '../../broker-files/policy-copy.ts';
@@ -13,7 +14,6 @@ import { CONTROL } from '../../runner/connections.ts';
 import { commandsOf } from '../../runner/runner.ts';
 import { OUT } from '../../shared/common-options.ts';
 import type { CliContext } from '../../shared/context.ts';
-import type { Omission } from '../../shared/omissions.ts';
 import { fields, printableFile } from '../../shared/output.ts';
 import { readStoredPolicy } from '../../shared/stored-policy.ts';
 import { differencesText } from './proposal.ts';

@@ -1,9 +1,9 @@
 /** Formats bulk rotation plans and their forecasts as text. */
 
+import type { Omission } from '../../../evidence/shared/omissions.ts';
 import type { PlannedKeys__Output } from '../../../proto/gen/lastmile/v1/PlannedKeys.ts';
 import type { RotationForecast__Output } from '../../../proto/gen/lastmile/v1/RotationForecast.ts';
 import type { RotationPlan__Output } from '../../../proto/gen/lastmile/v1/RotationPlan.ts';
-import type { Omission } from '../../shared/omissions.ts';
 import { fields, printable } from '../../shared/output.ts';
 
 const MAX_LISTED = 8;

@@ -2,6 +2,7 @@
 
 import type { Command } from 'commander';
 import { commandName } from '../../../base/command-hint.ts';
+import { pinDateText } from '../../../evidence/shared/pin-date-text.ts';
 import { timeOrAgo } from '../../input/time.ts';
 import { CONTROL } from '../../runner/connections.ts';
 import { changeEach, EACH_OUTCOME } from '../../runner/each-subject.ts';
@@ -9,7 +10,6 @@ import { commandsOf } from '../../runner/runner.ts';
 import { REASON } from '../../shared/common-options.ts';
 import type { CliContext } from '../../shared/context.ts';
 import { printable } from '../../shared/output.ts';
-import { pinDateText } from '../../shared/pin-date-text.ts';
 
 export function addDeclarePinChange(tokens: Command, context: CliContext): void {
   commandsOf(tokens, context)('declare-pin-change', {

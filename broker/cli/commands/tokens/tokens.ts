@@ -3,6 +3,7 @@
 import type { Command } from 'commander';
 import { commandName, lastmile } from '../../../base/command-hint.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
+import { pinDateText } from '../../../evidence/shared/pin-date-text.ts';
 import type { TokenStatus__Output } from '../../../proto/gen/lastmile/v1/TokenStatus.ts';
 import { positiveInteger } from '../../input/arguments.ts';
 import { CONTROL } from '../../runner/connections.ts';
@@ -11,7 +12,6 @@ import { commandsOf } from '../../runner/runner.ts';
 import { REASON } from '../../shared/common-options.ts';
 import type { CliContext } from '../../shared/context.ts';
 import { fields, printable, table } from '../../shared/output.ts';
-import { pinDateText } from '../../shared/pin-date-text.ts';
 import { confirmDrain, findToken, waitUntilIdle } from '../../shared/token-drain.ts';
 import { addDeclarePinChange } from './declare-pin-change.ts';
 import { addTokenChanges } from './token-changes.ts';

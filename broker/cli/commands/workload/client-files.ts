@@ -15,10 +15,10 @@ import {
   resolvePemSource,
   shownPath,
 } from '../../../common/text/secret-path.ts';
+import { derItems } from '../../../evidence/shared/der-items.ts';
 import { addClientTo } from '../../../server/dev/client-files.ts';
 import { requireAuthority } from '../../../server/dev/renew.ts';
 import { withinInstance } from '../../../server/instance/paths.ts';
-import { derItems } from '../../input/der-items.ts';
 import { readFileBytes } from '../../input/files.ts';
 import type { CliContext } from '../../shared/context.ts';
 import { json } from '../../shared/output.ts';

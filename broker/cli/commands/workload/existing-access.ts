@@ -1,7 +1,7 @@
 /** Finds out whether a SPIFFE ID belongs to a role's member or an approver. */
 
 import { parseSpiffeIdPattern, patternsOverlap } from '../../../../policy/rule/pattern.ts';
-import { loadedPolicy } from '../../input/policy-file.ts';
+import { loadedPolicy } from '../../../evidence/shared/loaded-policy.ts';
 import type { Instance } from './instance.ts';
 
 /** Returns the roles that the ID already has, and whether anything names it without a wildcard. */

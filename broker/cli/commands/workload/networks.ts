@@ -5,7 +5,7 @@ import type { LoadedPolicy } from '../../../../policy/load/load.ts';
 import { NetworkSet } from '../../../../policy/names/network.ts';
 import { matchesPattern } from '../../../../policy/rule/pattern.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
-import { someOf } from '../../shared/screen.ts';
+import { someOf } from '../../../evidence/shared/lists.ts';
 import { type Instance, rulePrefix } from './instance.ts';
 
 type Rule = Instance['rules'][number];

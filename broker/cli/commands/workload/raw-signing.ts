@@ -7,9 +7,9 @@ import { FACTS_TYPE, type Operation } from '../../../../policy/operations.ts';
 import { matchesPattern } from '../../../../policy/rule/pattern.ts';
 import type { ControlClient } from '../../../client/control-client.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
+import { isDenial } from '../../../evidence/shared/denied-request.ts';
 import { currentVersion } from '../../../keys/current-version.ts';
 import type { KeyVersion__Output } from '../../../proto/gen/lastmile/v1/KeyVersion.ts';
-import { isDenial } from '../../shared/denied-request.ts';
 
 /** Returns the version that decides a key's settings: the current one, or else the newest. */
 export function decidingVersion(versions: readonly KeyVersion__Output[]): KeyVersion__Output | undefined {

@@ -2,15 +2,15 @@
 
 import { lastmileLine } from '../../../base/command-hint.ts';
 import { suggest } from '../../../common/advice.ts';
-import { paragraph } from '../../document/builders.ts';
-import type { Block, Inline } from '../../document/document.ts';
-import { formatCount } from '../../document/format.ts';
-import { sectionLink, viewLink } from '../../document/links.ts';
+import { paragraph } from '../../../evidence/document/builders.ts';
+import type { Block, Inline } from '../../../evidence/document/document.ts';
+import { formatCount } from '../../../evidence/document/format.ts';
+import { sectionLink, viewLink } from '../../../evidence/document/links.ts';
 import {
   type AccessChange,
   accessChangeBlocks,
   isSingleEntry,
-} from '../../reports/access-history/access-changes.ts';
+} from '../../../evidence/reports/access-history/access-changes.ts';
 import { MAX_ROWS } from './parts.ts';
 
 export interface Fold {

@@ -2,12 +2,12 @@
 
 import type { Rank } from '../../../../policy/diff/gain-ranks.ts';
 import { logsOf } from '../../../audit/query/multi-log.ts';
-import { notice } from '../../document/builders.ts';
-import type { Block, Inline } from '../../document/document.ts';
-import { formatCount } from '../../document/format.ts';
-import { messageText } from '../../document/message.ts';
-import { accessChanges } from '../../reports/access-history/access-changes.ts';
-import { storedPolicy } from '../../reports/stored-policy.ts';
+import { notice } from '../../../evidence/document/builders.ts';
+import type { Block, Inline } from '../../../evidence/document/document.ts';
+import { formatCount } from '../../../evidence/document/format.ts';
+import { messageText } from '../../../evidence/document/message.ts';
+import { accessChanges } from '../../../evidence/reports/access-history/access-changes.ts';
+import { storedPolicy } from '../../../evidence/reports/stored-policy.ts';
 import type { ViewRequest } from './view.ts';
 
 const MAX_SENTENCES = 2;

@@ -4,12 +4,12 @@ import type { CommandLine } from '../../../base/command-hint.ts';
 import type { AlarmKind } from '../../../common/alarms/kinds/kind.ts';
 import { ALARM_KINDS } from '../../../common/alarms/kinds/table.ts';
 import { stepPurpose, stepText } from '../../../common/alarms/remedy-text.ts';
+import { command, notice, paragraph } from '../../../evidence/document/builders.ts';
+import type { Block, Document, Section, Tone } from '../../../evidence/document/document.ts';
+import { formatCount } from '../../../evidence/document/format.ts';
+import { messageText } from '../../../evidence/document/message.ts';
 import type { GetStatusResponse__Output as Status } from '../../../proto/gen/lastmile/v1/GetStatusResponse.ts';
 import type { RemedyStep__Output as Step } from '../../../proto/gen/lastmile/v1/RemedyStep.ts';
-import { command, notice, paragraph } from '../../document/builders.ts';
-import type { Block, Document, Section, Tone } from '../../document/document.ts';
-import { formatCount } from '../../document/format.ts';
-import { messageText } from '../../document/message.ts';
 import {
   type AlarmGroup,
   acceptedText,

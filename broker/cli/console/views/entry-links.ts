@@ -4,8 +4,8 @@ import { z } from 'zod';
 import { isDimension } from '../../../audit/query/dimensions.ts';
 import { conditionsOf, type Filter } from '../../../audit/query/filter.ts';
 import type { MergedRange } from '../../../audit/query/multi-log.ts';
+import type { TokenNames } from '../../../evidence/query/token-names.ts';
 import { normaliseFilterValue } from '../../investigation/query/filter-options.ts';
-import type { TokenNames } from '../../investigation/query/token-names.ts';
 import { InputError, parsedAs } from './input-error.ts';
 
 const value = z.union([z.string(), z.number()]);

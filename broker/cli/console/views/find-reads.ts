@@ -1,13 +1,21 @@
 /** Shows who opened the ciphertexts in an uploaded file. */
 
 import { lastmileLine } from '../../../base/command-hint.ts';
-import { code, command, fields, joined, notice, paragraph, plainText } from '../../document/builders.ts';
-import type { Block, Inline, Section, Tone } from '../../document/document.ts';
-import { formatCount, formatTime } from '../../document/format.ts';
-import { searchLink, workloadLink } from '../../document/links.ts';
-import { approversText, VERDICT_LABELS } from '../../investigation/find/findings-text.ts';
-import type { ReadSearch, Reads } from '../../investigation/find/reads/reads.ts';
-import type { Requester } from '../../investigation/find/reads/requests.ts';
+import {
+  code,
+  command,
+  fields,
+  joined,
+  notice,
+  paragraph,
+  plainText,
+} from '../../../evidence/document/builders.ts';
+import type { Block, Inline, Section, Tone } from '../../../evidence/document/document.ts';
+import { formatCount, formatTime } from '../../../evidence/document/format.ts';
+import { searchLink, workloadLink } from '../../../evidence/document/links.ts';
+import { approversText, VERDICT_LABELS } from '../../../evidence/find/judged-finding.ts';
+import type { ReadSearch, Reads } from '../../../evidence/find/reads/reads.ts';
+import type { Requester } from '../../../evidence/find/reads/requests.ts';
 import {
   type Caller,
   callersOf,
@@ -18,7 +26,7 @@ import {
   openedFirst,
   readerNames,
   type ValueFinding,
-} from '../../investigation/find/reads-summary.ts';
+} from '../../../evidence/find/reads-summary.ts';
 import { MAX_ROWS } from './parts.ts';
 
 type Columns<Row> = Readonly<Record<string, (row: Row) => Inline>>;

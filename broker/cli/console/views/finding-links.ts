@@ -3,14 +3,14 @@
 import { UNAUTHENTICATED } from '../../../audit/query/denials.ts';
 import type { Filter } from '../../../audit/query/filter.ts';
 import type { LogQueries } from '../../../audit/query/queries.ts';
+import { countForPage, requestFilter } from '../../../evidence/document/activity.ts';
+import type { Inline } from '../../../evidence/document/document.ts';
+import { formatCount } from '../../../evidence/document/format.ts';
+import { countLink, viewLink } from '../../../evidence/document/links.ts';
 import { DAY_MS, HOUR_MS } from '../../../incident/anomaly/baseline.ts';
 import { WRONG_NETWORK } from '../../../incident/anomaly/signals.ts';
 import { DECRYPTING } from '../../../incident/impact/log-snapshot.ts';
 import type { AnomalyFinding__Output as Finding } from '../../../proto/gen/lastmile/v1/AnomalyFinding.ts';
-import { countForPage, requestFilter } from '../../document/activity.ts';
-import type { Inline } from '../../document/document.ts';
-import { formatCount } from '../../document/format.ts';
-import { countLink, viewLink } from '../../document/links.ts';
 
 /** The count of a window starts the text. The other figures are learned, so they have no entries of their own. */
 const FIGURE = /(?<=^Had |^Made |usual peak (?:at that time of day )?is |it has used )(\d+)/;

@@ -5,17 +5,22 @@ import type { LogQueries } from '../../../audit/query/queries.ts';
 import { lastmileLine } from '../../../base/command-hint.ts';
 import { suggest } from '../../../common/advice.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
+import { activity } from '../../../evidence/document/activity.ts';
+import { code, command, fields, joined, notice, paragraph } from '../../../evidence/document/builders.ts';
+import type { Block, Document, Inline, Link, Timeline } from '../../../evidence/document/document.ts';
+import {
+  citedCaller,
+  patternText,
+  responseText,
+  severityText,
+} from '../../../evidence/document/finding-text.ts';
+import { formatTime } from '../../../evidence/document/format.ts';
+import { keyLink, viewLink, workloadLink } from '../../../evidence/document/links.ts';
+import { windowBefore } from '../../../evidence/impact/theft-window.ts';
 import { severityOf } from '../../../incident/anomaly/severity.ts';
 import { WRONG_NETWORK } from '../../../incident/anomaly/signals.ts';
 import { parseFindingId } from '../../../incident/findings/finding-id.ts';
 import type { AnomalyFinding__Output as Finding } from '../../../proto/gen/lastmile/v1/AnomalyFinding.ts';
-import { activity } from '../../document/activity.ts';
-import { code, command, fields, joined, notice, paragraph } from '../../document/builders.ts';
-import type { Block, Document, Inline, Link, Timeline } from '../../document/document.ts';
-import { citedCaller, patternText, responseText, severityText } from '../../document/finding-text.ts';
-import { formatTime } from '../../document/format.ts';
-import { keyLink, viewLink, workloadLink } from '../../document/links.ts';
-import { windowBefore } from '../../investigation/impact/theft-window.ts';
 import { findingRepeats, findingText } from './finding-links.ts';
 import { freezeState } from './freezes.ts';
 import { credentialLink } from './impact-links.ts';

@@ -2,9 +2,9 @@
 
 import { ENTRY_KINDS } from '../../../audit/entry/entry-format.ts';
 import { DIMENSIONS } from '../../../audit/query/dimensions.ts';
+import { hiddenFields } from '../../../evidence/document/builders.ts';
+import type { Form } from '../../../evidence/document/document.ts';
 import { SUSPECT_KINDS } from '../../../incident/impact/report.ts';
-import { hiddenFields } from '../../document/builders.ts';
-import type { Form } from '../../document/document.ts';
 import { conditionsIn } from './entry-links.ts';
 import { periodFields } from './period.ts';
 

@@ -1,10 +1,10 @@
 /** Shows whether a workload or key is frozen, with the command that changes it. */
 
 import { lastmileLine } from '../../../base/command-hint.ts';
-import { command, notice } from '../../document/builders.ts';
-import type { Block, Stat } from '../../document/document.ts';
-import { formatTime } from '../../document/format.ts';
-import type { Freeze } from '../../investigation/impact/departures.ts';
+import { command, notice } from '../../../evidence/document/builders.ts';
+import type { Block, Stat } from '../../../evidence/document/document.ts';
+import { formatTime } from '../../../evidence/document/format.ts';
+import type { Freeze } from '../../../evidence/impact/departures.ts';
 import { frozenLink } from './impact-links.ts';
 import { ifAllowed } from './parts.ts';
 import type { ViewRequest } from './view.ts';

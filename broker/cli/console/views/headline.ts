@@ -2,16 +2,22 @@
 
 import { logsOf } from '../../../audit/query/multi-log.ts';
 import { countAll } from '../../../audit/query/queries.ts';
+import { notice, paragraph } from '../../../evidence/document/builders.ts';
+import type { Block, Inline, Tone } from '../../../evidence/document/document.ts';
+import { formatCount } from '../../../evidence/document/format.ts';
+import {
+  countLink,
+  keyLink,
+  searchLink,
+  sectionLink,
+  workloadLink,
+} from '../../../evidence/document/links.ts';
+import { type Departures, departuresAmong, type Freeze } from '../../../evidence/impact/departures.ts';
+import { BrokerNames } from '../../../evidence/query/known-names.ts';
+import { TokenNames } from '../../../evidence/query/token-names.ts';
+import { emergencyUsesOf } from '../../../evidence/reports/emergency-uses.ts';
 import { isSerious } from '../../../incident/anomaly/severity.ts';
 import { CUT_OFF } from '../../../state/cut-offs.ts';
-import { notice, paragraph } from '../../document/builders.ts';
-import type { Block, Inline, Tone } from '../../document/document.ts';
-import { formatCount } from '../../document/format.ts';
-import { countLink, keyLink, searchLink, sectionLink, workloadLink } from '../../document/links.ts';
-import { type Departures, departuresAmong, type Freeze } from '../../investigation/impact/departures.ts';
-import { BrokerNames } from '../../investigation/query/known-names.ts';
-import { TokenNames } from '../../investigation/query/token-names.ts';
-import { emergencyUsesOf } from '../../reports/emergency-uses.ts';
 import { activeFreezes } from './freezes.ts';
 import { frozenLink, someOfLinks } from './impact-links.ts';
 import { type Finding, misuseBlocks } from './misuse.ts';

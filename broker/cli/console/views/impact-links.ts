@@ -1,12 +1,12 @@
 /** Links to the Impact view with a period that starts well before the sign of a theft, whatever period a page shows. */
 
+import { code, joined, paragraph } from '../../../evidence/document/builders.ts';
+import type { Block, Inline, Link } from '../../../evidence/document/document.ts';
+import { formatCount, formatTime } from '../../../evidence/document/format.ts';
+import { keyLink, viewLink, workloadLink } from '../../../evidence/document/links.ts';
+import type { Freeze } from '../../../evidence/impact/departures.ts';
+import { windowBefore } from '../../../evidence/impact/theft-window.ts';
 import { isSerious } from '../../../incident/anomaly/severity.ts';
-import { code, joined, paragraph } from '../../document/builders.ts';
-import type { Block, Inline, Link } from '../../document/document.ts';
-import { formatCount, formatTime } from '../../document/format.ts';
-import { keyLink, viewLink, workloadLink } from '../../document/links.ts';
-import type { Freeze } from '../../investigation/impact/departures.ts';
-import { windowBefore } from '../../investigation/impact/theft-window.ts';
 import { ifAllowed } from './parts.ts';
 import type { ViewRequest } from './view.ts';
 

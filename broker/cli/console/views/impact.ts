@@ -6,26 +6,26 @@ import { REJECTED } from '../../../audit/query/rejections.ts';
 import { lastmileLine, withOptions } from '../../../base/command-hint.ts';
 import { Advice, asCommandStep, type Text } from '../../../common/advice.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
-import { type Assessment, supportedBy } from '../../../incident/impact/assessment.ts';
-import { DECRYPTING, OUTCOME_UNKNOWN, RELEASED, USED } from '../../../incident/impact/log-snapshot.ts';
-import { code, command, fields, joined, notice, paragraph } from '../../document/builders.ts';
-import type { Block, Document, Inline, Link, Section, Stat } from '../../document/document.ts';
-import { formatPeriod, formatTime } from '../../document/format.ts';
-import { searchLink, viewLink, workloadLink } from '../../document/links.ts';
-import { messageText } from '../../document/message.ts';
-import { conclusionOf } from '../../investigation/impact/conclusion.ts';
-import { containmentOf } from '../../investigation/impact/containment.ts';
-import { suspectNamed } from '../../investigation/impact/selectors.ts';
+import { code, command, fields, joined, notice, paragraph } from '../../../evidence/document/builders.ts';
+import type { Block, Document, Inline, Link, Section, Stat } from '../../../evidence/document/document.ts';
+import { formatPeriod, formatTime } from '../../../evidence/document/format.ts';
+import { searchLink, viewLink, workloadLink } from '../../../evidence/document/links.ts';
+import { messageText } from '../../../evidence/document/message.ts';
+import { conclusionOf } from '../../../evidence/impact/conclusion.ts';
+import { containmentOf } from '../../../evidence/impact/containment.ts';
 import {
   lastingTables,
   otherUseTables,
   recordTables,
   type Table,
   tablesOf,
-} from '../../investigation/impact/tables.ts';
-import { affectedIn, assessCompromise, type Compromise } from '../../investigation/impact/theft.ts';
-import { leadingPart, OTHER_STEPS, stepsApart } from '../../investigation/impact/theft-text.ts';
-import { TokenNames } from '../../investigation/query/token-names.ts';
+} from '../../../evidence/impact/tables.ts';
+import { affectedIn, assessCompromise, type Compromise } from '../../../evidence/impact/theft.ts';
+import { leadingPart, OTHER_STEPS, stepsApart } from '../../../evidence/impact/theft-text.ts';
+import { TokenNames } from '../../../evidence/query/token-names.ts';
+import { type Assessment, supportedBy } from '../../../incident/impact/assessment.ts';
+import { DECRYPTING, OUTCOME_UNKNOWN, RELEASED, USED } from '../../../incident/impact/log-snapshot.ts';
+import { suspectNamed } from '../../investigation/impact/selectors.ts';
 import { type IMPACT_KINDS, impactChoice, impactForm } from './forms.ts';
 import * as part from './parts.ts';
 import { linkedPeopleNotices } from './people.ts';

@@ -5,13 +5,13 @@ import { ANY, parseApprovalRequest } from '../../../approvals/request/approval-r
 import { missingSeats } from '../../../approvals/views/approval-view.ts';
 import { lastmileLine } from '../../../base/command-hint.ts';
 import { suggest } from '../../../common/advice.ts';
+import { code, type Fields, fields, notice, paragraph } from '../../../evidence/document/builders.ts';
+import type { Block, Inline, Tone } from '../../../evidence/document/document.ts';
+import { formatCount, formatTime } from '../../../evidence/document/format.ts';
+import { workloadLink } from '../../../evidence/document/links.ts';
+import { budgetState } from '../../../evidence/shared/budget-state.ts';
 import type { Approval__Output } from '../../../proto/gen/lastmile/v1/Approval.ts';
 import type { BudgetCounter__Output } from '../../../proto/gen/lastmile/v1/BudgetCounter.ts';
-import { code, type Fields, fields, notice, paragraph } from '../../document/builders.ts';
-import type { Block, Inline, Tone } from '../../document/document.ts';
-import { formatCount, formatTime } from '../../document/format.ts';
-import { workloadLink } from '../../document/links.ts';
-import { budgetState } from '../../shared/budget-state.ts';
 import * as part from './parts.ts';
 import type { ReadClient } from './view.ts';
 

@@ -14,7 +14,7 @@ import {
   role,
   rule,
 } from '../../../../test/fakes/policy/access-site.ts';
-import { plainText } from '../../document/builders.ts';
+import { plainText } from '../../../evidence/document/builders.ts';
 
 const WEB = id('web');
 const DAILY = { max: 2, per: '1d', by: 'workload' };

@@ -6,22 +6,22 @@ import { History } from '../../../audit/history/history.ts';
 import { logsOf } from '../../../audit/query/multi-log.ts';
 import { lastmileLine } from '../../../base/command-hint.ts';
 import { suggest } from '../../../common/advice.ts';
-import { code, joined, notice, paragraph, plainText } from '../../document/builders.ts';
-import type { Block, Inline, Link, Section } from '../../document/document.ts';
-import { formatCount } from '../../document/format.ts';
-import { messageText } from '../../document/message.ts';
-import { activeModel } from '../../investigation/query/reviewed-policy.ts';
-import { controlLists, lackText } from '../../reports/access-review/key-access.ts';
-import { reviewKeyNow } from '../../reports/access-review/key-review.ts';
+import { code, joined, notice, paragraph, plainText } from '../../../evidence/document/builders.ts';
+import type { Block, Inline, Link, Section } from '../../../evidence/document/document.ts';
+import { formatCount } from '../../../evidence/document/format.ts';
+import { messageText } from '../../../evidence/document/message.ts';
+import { activeModel } from '../../../evidence/query/active-policy.ts';
+import { controlLists, lackText } from '../../../evidence/reports/access-review/key-controls.ts';
+import { reviewKeyNow } from '../../../evidence/reports/access-review/key-review.ts';
 import {
   identityLink,
   keyVerdict,
   limitSentences,
   type ReviewedKey,
   someNames,
-} from '../../reports/access-review/key-verdict.ts';
-import { list } from '../../reports/blocks.ts';
-import { usedUpLimits, usedUpText } from '../../reports/used-up-limits.ts';
+} from '../../../evidence/reports/access-review/key-verdict.ts';
+import { list } from '../../../evidence/reports/blocks.ts';
+import { usedUpLimits, usedUpText } from '../../../evidence/reports/used-up-limits.ts';
 import { MAX_ROWS } from './parts.ts';
 import type { ViewRequest } from './view.ts';
 

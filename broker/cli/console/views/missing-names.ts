@@ -1,9 +1,9 @@
 /** Words a name that was not found, with its suggestions as links. */
 
-import { code, joined } from '../../document/builders.ts';
-import type { Inline } from '../../document/document.ts';
-import { formatCount } from '../../document/format.ts';
-import { absenceText, type MissingName, needsChoice } from '../../investigation/query/unknown-names.ts';
+import { code, joined } from '../../../evidence/document/builders.ts';
+import type { Inline } from '../../../evidence/document/document.ts';
+import { formatCount } from '../../../evidence/document/format.ts';
+import { absenceText, type MissingName, needsChoice } from '../../../evidence/query/unknown-names.ts';
 
 const MAX_CANDIDATES = 20;
 

@@ -11,11 +11,11 @@ import {
   linksIn,
   TheftHistory,
 } from '../../../../test/fakes/audit/theft-history.ts';
+import { plainText } from '../../../evidence/document/builders.ts';
+import { renderMarkdown } from '../../../evidence/document/markdown.ts';
+import { gatherIncident } from '../../../evidence/reports/incident.ts';
+import { gatherPeriod } from '../../../evidence/reports/periodic/periodic.ts';
 import { cutOffSubject } from '../../../state/cut-offs.ts';
-import { plainText } from '../../document/builders.ts';
-import { renderMarkdown } from '../../document/markdown.ts';
-import { gatherIncident } from '../../reports/incident.ts';
-import { gatherPeriod } from '../../reports/periodic/periodic.ts';
 
 const OWNER = caller('owner', '10.1.0.2');
 const THIEF = caller('stolen', '203.0.113.7');

@@ -1,21 +1,21 @@
 /** Shows each misuse on the Overview with its verdict, and keeps it there until it is contained. */
 
 import { logsOf, type NamedLog } from '../../../audit/query/multi-log.ts';
-import { isSerious } from '../../../incident/anomaly/severity.ts';
-import { parseFindingId } from '../../../incident/findings/finding-id.ts';
-import type { AnomalyFinding__Output } from '../../../proto/gen/lastmile/v1/AnomalyFinding.ts';
-import { parseCutOff } from '../../../state/cut-offs.ts';
-import { joined, notice } from '../../document/builders.ts';
-import type { Block, Inline } from '../../document/document.ts';
-import { viewLink, workloadLink } from '../../document/links.ts';
-import type { Freeze } from '../../investigation/impact/departures.ts';
+import { joined, notice } from '../../../evidence/document/builders.ts';
+import type { Block, Inline } from '../../../evidence/document/document.ts';
+import { viewLink, workloadLink } from '../../../evidence/document/links.ts';
+import type { Freeze } from '../../../evidence/impact/departures.ts';
 import {
   containmentOfSigns,
   containmentText,
   type Sign,
   type SubjectContainment,
   selectorOf,
-} from '../../investigation/impact/finding-containment.ts';
+} from '../../../evidence/impact/finding-containment.ts';
+import { isSerious } from '../../../incident/anomaly/severity.ts';
+import { parseFindingId } from '../../../incident/findings/finding-id.ts';
+import type { AnomalyFinding__Output } from '../../../proto/gen/lastmile/v1/AnomalyFinding.ts';
+import { parseCutOff } from '../../../state/cut-offs.ts';
 import { credentialLink, someOfLinks } from './impact-links.ts';
 import type { ViewRequest } from './view.ts';
 

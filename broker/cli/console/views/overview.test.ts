@@ -2,7 +2,7 @@ import { afterEach, beforeEach, expect, it } from 'vitest';
 import { AuditLogFixture, draftOf } from '../../../../test/fakes/audit/audit-log-fixture.ts';
 import { countAll } from '../../../audit/query/queries.ts';
 import { LastmileError } from '../../../client/transport/errors.ts';
-import { renderMarkdown } from '../../document/markdown.ts';
+import { renderMarkdown } from '../../../evidence/document/markdown.ts';
 import { filterIn } from './entry-links.ts';
 import { overview } from './overview.ts';
 

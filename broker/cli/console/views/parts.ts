@@ -11,11 +11,11 @@ import { REJECTED, withoutRejections } from '../../../audit/query/rejections.ts'
 import type { RequestGroup } from '../../../audit/query/request-counts.ts';
 import { LastmileError } from '../../../client/transport/errors.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
-import { type Activity, countForPage } from '../../document/activity.ts';
-import { paragraph } from '../../document/builders.ts';
-import type { Block, Inline, Link, Stat } from '../../document/document.ts';
-import { formatCount, formatTime } from '../../document/format.ts';
-import { countLink, keyLink, searchLink, workloadLink } from '../../document/links.ts';
+import { type Activity, countForPage } from '../../../evidence/document/activity.ts';
+import { paragraph } from '../../../evidence/document/builders.ts';
+import type { Block, Inline, Link, Stat } from '../../../evidence/document/document.ts';
+import { formatCount, formatTime } from '../../../evidence/document/format.ts';
+import { countLink, keyLink, searchLink, workloadLink } from '../../../evidence/document/links.ts';
 import { outcomeOf, reasonOrRule } from '../../investigation/query/entry-table.ts';
 
 export const MAX_ROWS = 100;

@@ -1,11 +1,11 @@
 /** Reads the period of a view from its address, and renders the period chooser. */
 
 import { parseDuration } from '../../../../policy/names/duration.ts';
-import type { ClosedPeriod } from '../../document/activity.ts';
-import { hiddenFields } from '../../document/builders.ts';
-import type { Form } from '../../document/document.ts';
-import { form } from '../../document/html.ts';
-import { html, type Markup, relative } from '../../document/markup.ts';
+import type { ClosedPeriod } from '../../../evidence/document/activity.ts';
+import { hiddenFields } from '../../../evidence/document/builders.ts';
+import type { Form } from '../../../evidence/document/document.ts';
+import { form } from '../../../evidence/document/html.ts';
+import { html, type Markup, relative } from '../../../evidence/document/markup.ts';
 import { parseTime } from '../../input/time.ts';
 import { InputError } from './input-error.ts';
 

@@ -4,7 +4,8 @@ import { randomUUID } from 'node:crypto';
 import { type FileHandle, open, unlink } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { ofOpenFile, type SearchItem } from '../../investigation/find/search-items.ts';
+import type { SearchItem } from '../../../evidence/find/search-item.ts';
+import { ofOpenFile } from '../../investigation/find/search-items.ts';
 
 /** Holds digests, but nothing of the file's content. */
 export type Upload = { readonly name: string } & (

@@ -3,10 +3,10 @@
 import type { LogQueries } from '../../../audit/query/queries.ts';
 import type { ControlClient } from '../../../client/control-client.ts';
 import { LastmileError } from '../../../client/transport/errors.ts';
-import type { ClosedPeriod } from '../../document/activity.ts';
-import { code, notice, paragraph } from '../../document/builders.ts';
-import type { Block, Document } from '../../document/document.ts';
-import { messageText } from '../../document/message.ts';
+import type { ClosedPeriod } from '../../../evidence/document/activity.ts';
+import { code, notice, paragraph } from '../../../evidence/document/builders.ts';
+import type { Block, Document } from '../../../evidence/document/document.ts';
+import { messageText } from '../../../evidence/document/message.ts';
 import type { Upload } from './upload.ts';
 
 export type ReadClient = Pick<ControlClient, 'admin' | 'audit' | 'approvals'>;

@@ -9,12 +9,12 @@ import { AuditLogFixture, draftOf } from '../../../../test/fakes/audit/audit-log
 import { jar, signedData, signerInfo } from '../../../../test/fakes/releases/signed-files.ts';
 import { messagesOf } from '../../../audit/history/verdict.ts';
 import { LastmileError } from '../../../client/transport/errors.ts';
+import { renderHtml } from '../../../evidence/document/html.ts';
+import { renderMarkdown } from '../../../evidence/document/markdown.ts';
+import { gatherIncident } from '../../../evidence/reports/incident.ts';
+import { gatherPeriod } from '../../../evidence/reports/periodic/periodic.ts';
 import { AnomalyDetector } from '../../../incident/anomaly/detector.ts';
 import { IndexFeed } from '../../../incident/findings/feed.ts';
-import { renderHtml } from '../../document/html.ts';
-import { renderMarkdown } from '../../document/markdown.ts';
-import { gatherIncident } from '../../reports/incident.ts';
-import { gatherPeriod } from '../../reports/periodic/periodic.ts';
 import { tidyParameters } from '../parameters.ts';
 import { ROUTES } from '../routes.ts';
 import { periodOf } from './period.ts';

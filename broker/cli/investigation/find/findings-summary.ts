@@ -3,11 +3,17 @@
 import type { Entry } from '../../../audit/entry/entry-format.ts';
 import { valuesOf } from '../../../audit/query/dimensions.ts';
 import { originOf } from '../../../audit/query/multi-log.ts';
-import { formatTime } from '../../document/format.ts';
+import { formatTime } from '../../../evidence/document/format.ts';
+import {
+  approversText,
+  headingOf,
+  type JudgedFinding,
+  labelOf,
+  useLabel,
+} from '../../../evidence/find/judged-finding.ts';
+import type { Attribution } from '../../../evidence/query/attribution.ts';
+import { emergencyText } from '../../../evidence/query/emergency.ts';
 import { fittedTable, paragraph, wrappedFields } from '../../shared/layout.ts';
-import type { Attribution } from '../query/attribution.ts';
-import { emergencyText } from '../query/emergency.ts';
-import { approversText, headingOf, type JudgedFinding, labelOf, useLabel } from './findings-text.ts';
 
 export function findingSummary(finding: JudgedFinding): string {
   const heading = paragraph('', headingOf(finding), 2);

@@ -3,10 +3,10 @@
 import { readSync } from 'node:fs';
 import { type FileHandle, open, stat } from 'node:fs/promises';
 import { resolve } from 'node:path';
+import { type FileBytes, MIB, UnreadableError } from '../../../evidence/find/signed-files/reader.ts';
+import { END_BYTES, type SignedFile, signedFileIn } from '../../../evidence/find/signed-files/signed-file.ts';
 import { cannotRead } from '../../input/files.ts';
 import type { CliContext } from '../../shared/context.ts';
-import { type FileBytes, MIB, UnreadableError } from './signed-files/reader.ts';
-import { END_BYTES, type SignedFile, signedFileIn } from './signed-files/signed-file.ts';
 
 export const MAX_PIPE_BYTES: number = 64 * MIB;
 

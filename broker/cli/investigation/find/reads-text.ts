@@ -1,12 +1,9 @@
 /** Formats who opened stored values as text or CSV. */
 
-import { formatCount, formatTime } from '../../document/format.ts';
-import { fittedTable, list, paragraph, wrappedFields } from '../../shared/layout.ts';
-import { csvRecord, table } from '../../shared/output.ts';
-import type { Approvers } from '../query/approvers.ts';
-import { approversText, VERDICT_LABELS } from './findings-text.ts';
-import type { ReadSearch } from './reads/reads.ts';
-import type { Requester } from './reads/requests.ts';
+import { formatCount, formatTime } from '../../../evidence/document/format.ts';
+import { approversText, VERDICT_LABELS } from '../../../evidence/find/judged-finding.ts';
+import type { ReadSearch } from '../../../evidence/find/reads/reads.ts';
+import type { Requester } from '../../../evidence/find/reads/requests.ts';
 import {
   type Caller,
   callersOf,
@@ -17,7 +14,10 @@ import {
   openedFirst,
   readerNames,
   type ValueFinding,
-} from './reads-summary.ts';
+} from '../../../evidence/find/reads-summary.ts';
+import type { Approvers } from '../../../evidence/query/approvers.ts';
+import { fittedTable, list, paragraph, wrappedFields } from '../../shared/layout.ts';
+import { csvRecord, table } from '../../shared/output.ts';
 
 /** The rows of each list on a terminal. */
 const BRIEF_ROWS = 10;

@@ -8,18 +8,10 @@ import { ByteSource } from '../../../client/envelope/byte-source.ts';
 import { MAX_CIPHERTEXT_BYTES } from '../../../client/envelope/envelope.ts';
 import { descriptorChunks } from '../../../client/envelope/reused-chunks.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
-import { sha256Text } from '../../../keys/algorithms.ts';
-import { inputName, openInput, readInput, readTextInput } from '../../input/files.ts';
-import { type ListFlags, type ListKind, parseList } from '../../input/list.ts';
-import { parseGivenDigest } from '../../proof/given-digest.ts';
-import type { CliContext } from '../../shared/context.ts';
-import { printable, write } from '../../shared/output.ts';
-import { digestBytes } from '../query/digests.ts';
-import { bytesAt, isRegularFile, KeptStream, MAX_PIPE_BYTES, signedFileAt, withFile } from './input-file.ts';
-import { type StoredRow, type StoredRows, storedRowsIn } from './reads/stored-rows.ts';
-import { type StoredValue, storedValueOf } from './reads/stored-value.ts';
-import { digestsOf, signaturesIn } from './signature-file.ts';
-import { bytesOf, type FileBytes, MIB } from './signed-files/reader.ts';
+import { type StoredRows, storedValueOf } from '../../../evidence/find/reads/stored-value.ts';
+import type { SearchItem } from '../../../evidence/find/search-item.ts';
+import { digestsOf, signaturesIn } from '../../../evidence/find/signature-file.ts';
+import { bytesOf, type FileBytes, MIB } from '../../../evidence/find/signed-files/reader.ts';
 import {
   CMS_TEXT,
   filePath,
@@ -27,31 +19,16 @@ import {
   type SignedFile,
   signedFileIn,
   verifyCommand,
-} from './signed-files/signed-file.ts';
-
-/** One item to find. `input`, `output` and `artifact` hold values of the query dimensions with those names. */
-export interface SearchItem {
-  readonly name: string;
-  /** If true, only a match on `output` counts, and `input` is the content that the signature claims to cover. */
-  readonly isSignature: boolean;
-  /** Why a miss proves nothing, such as an unknown format. */
-  readonly doubt?: string | undefined;
-  /** For a file: the `output` values of the signatures inside it, which say nothing about its content. */
-  readonly embedded?: readonly string[];
-  /** For a signature, JWT or certificate that is given as a file: the items that `--signature` would read from it. */
-  readonly signatures?: readonly SearchItem[];
-  /** Set if the file is one binary ciphertext or envelope. */
-  readonly stored?: StoredValue;
-  /** Set if the file has ciphertexts as text or records. */
-  readonly rows?: readonly StoredRow[];
-  /** The records that are not in `rows`, because their ciphertext is NULL. */
-  readonly nulls?: number | undefined;
-  /** The command that checks the content, if the item's signatures were taken out of a signed file. */
-  readonly verifyWith?: string;
-  readonly input: readonly string[];
-  readonly output: readonly string[];
-  readonly artifact: readonly string[];
-}
+} from '../../../evidence/find/signed-files/signed-file.ts';
+import { parseGivenDigest } from '../../../evidence/proof/given-digest.ts';
+import { digestBytes } from '../../../evidence/query/digests.ts';
+import { sha256Text } from '../../../keys/algorithms.ts';
+import { inputName, openInput, readInput, readTextInput } from '../../input/files.ts';
+import { type ListFlags, type ListKind, parseList } from '../../input/list.ts';
+import type { CliContext } from '../../shared/context.ts';
+import { printable, write } from '../../shared/output.ts';
+import { bytesAt, isRegularFile, KeptStream, MAX_PIPE_BYTES, signedFileAt, withFile } from './input-file.ts';
+import { storedRowsIn } from './reads/stored-rows.ts';
 
 interface SearchItemFlags extends ListFlags {
   readonly signature?: readonly string[];

@@ -1,15 +1,12 @@
 /** Summarizes an impact assessment for one screen. The incident report shares its conclusion and its key uses. */
 
 import type { Text } from '../../../common/advice.ts';
-import type { Activity, Outcome } from '../../../incident/impact/report.ts';
-import { textOf } from '../../document/builders.ts';
-import { formatCount, formatTime } from '../../document/format.ts';
-import { type Screen, type ScreenList, someOf, tally } from '../../shared/screen.ts';
-import { harmOf } from './conclusion.ts';
-import { containmentOf } from './containment.ts';
-import { changesIn } from './next-steps.ts';
-import { furtherDataKeys, suspectNames } from './report-text.ts';
-import type { Compromise } from './theft.ts';
+import { textOf } from '../../../evidence/document/builders.ts';
+import { formatCount, formatTime } from '../../../evidence/document/format.ts';
+import { harmOf } from '../../../evidence/impact/conclusion.ts';
+import { containmentOf } from '../../../evidence/impact/containment.ts';
+import { changesIn } from '../../../evidence/impact/next-steps.ts';
+import type { Compromise } from '../../../evidence/impact/theft.ts';
 import {
   apartSentences,
   leadingPart,
@@ -17,7 +14,11 @@ import {
   OTHER_USE,
   scopedVerdict,
   stepsApart,
-} from './theft-text.ts';
+} from '../../../evidence/impact/theft-text.ts';
+import { type ScreenList, someOf, tally } from '../../../evidence/shared/lists.ts';
+import type { Activity, Outcome } from '../../../incident/impact/report.ts';
+import type { Screen } from '../../shared/screen.ts';
+import { furtherDataKeys, suspectNames } from './report-text.ts';
 
 const OUTCOME_NOTES: Partial<Record<Outcome, string>> = { unknown: ', outcome unknown', failed: ', failed' };
 

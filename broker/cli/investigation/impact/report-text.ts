@@ -1,16 +1,23 @@
 /** Formats an impact report as text, in this order: the conclusion, the remaining steps, a summary, then the details. */
 
 import type { Text } from '../../../common/advice.ts';
+import { plainText, textOf } from '../../../evidence/document/builders.ts';
+import { formatCount as number } from '../../../evidence/document/format.ts';
+import { conclusionOf } from '../../../evidence/impact/conclusion.ts';
+import { changesIn, mustBeWithdrawn } from '../../../evidence/impact/next-steps.ts';
+import {
+  otherUseTables,
+  STATUS_LABELS,
+  second,
+  type Table,
+  tablesOf,
+  widerTables,
+} from '../../../evidence/impact/tables.ts';
+import type { Compromise } from '../../../evidence/impact/theft.ts';
+import { leadingPart, OTHER_STEPS, stepsApart } from '../../../evidence/impact/theft-text.ts';
 import { type Assessment, supportedBy } from '../../../incident/impact/assessment.ts';
 import type { Expiring, ImpactReport } from '../../../incident/impact/report.ts';
-import { plainText, textOf } from '../../document/builders.ts';
-import { formatCount as number } from '../../document/format.ts';
 import { fittedTable, list, paragraph, wrappedFields } from '../../shared/layout.ts';
-import { conclusionOf } from './conclusion.ts';
-import { changesIn, mustBeWithdrawn } from './next-steps.ts';
-import { otherUseTables, STATUS_LABELS, second, type Table, tablesOf, widerTables } from './tables.ts';
-import type { Compromise } from './theft.ts';
-import { leadingPart, OTHER_STEPS, stepsApart } from './theft-text.ts';
 
 /** The height of a standard terminal, less a line for the command. */
 const SCREEN_LINES = 23;

@@ -5,6 +5,7 @@ import { isKeyName } from '../../../../policy/names/key-name.ts';
 import { peerAddress } from '../../../../policy/names/peer-address.ts';
 import { spiffeIdOrUndefined } from '../../../../policy/rule/scope.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
+import { textIn } from '../../../evidence/shared/der-items.ts';
 import {
   DEFAULT_EXAMINED,
   type ImpactQuery,
@@ -13,7 +14,6 @@ import {
   type SuspectKind,
 } from '../../../incident/impact/report.ts';
 import { collect, positiveInteger } from '../../input/arguments.ts';
-import { textIn } from '../../input/der-items.ts';
 import { inputName, readFileBytes, readTextInput } from '../../input/files.ts';
 import { LIST_OPTIONS } from '../../input/list.ts';
 import { requireRange, timeOrAgo } from '../../input/time.ts';

@@ -9,9 +9,6 @@ import { instanceOption } from '../../shared/common-options.ts';
 import { type ConnectionFlags, readProfile } from '../../shared/connection.ts';
 import type { CliContext } from '../../shared/context.ts';
 
-export const SET_ARCHIVE =
-  "set `archive` in the client profile, or LASTMILE_ARCHIVE, to the archive's directory";
-
 type ProfileFlags = Partial<Pick<ConnectionFlags, 'instance' | 'as'>>;
 
 export interface FoundArchive {

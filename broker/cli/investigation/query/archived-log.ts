@@ -13,12 +13,12 @@ import { FileStorage } from '../../../audit/write/file-storage.ts';
 import { readIfPresent, StorageError } from '../../../audit/write/storage.ts';
 import { messageOf } from '../../../base/unknown.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
+import type { OpenLog } from '../../../evidence/query/open-log.ts';
+import { isDenial } from '../../../evidence/shared/denied-request.ts';
 import { toLogReadError } from '../../input/log-entries.ts';
 import type { ConnectionFlags } from '../../shared/connection.ts';
 import type { CliContext } from '../../shared/context.ts';
-import { isDenial } from '../../shared/denied-request.ts';
 import { configuredArchives, findArchive } from './archive-location.ts';
-import type { OpenLog } from './open-log.ts';
 
 export interface ArchiveFlags extends ConnectionFlags {
   /** Replaces the configured archives. */

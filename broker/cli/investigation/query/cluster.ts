@@ -1,6 +1,7 @@
 /** Connects to the brokers in a client profile's `controls` and to their peers, so that one read covers the cluster. */
 
 import { messageOf } from '../../../base/unknown.ts';
+import { type Broker, type ClusterClient, clusterClient } from '../../../evidence/query/cluster-client.ts';
 import type { Connection } from '../../runner/connections.ts';
 import {
   asOperator,
@@ -12,7 +13,6 @@ import {
 } from '../../shared/connection.ts';
 import type { CliContext } from '../../shared/context.ts';
 import { type Attempt, askMembers, identify, type Members } from '../../shared/members.ts';
-import { type Broker, type ClusterClient, clusterClient } from './cluster-client.ts';
 
 export interface Cluster {
   /** The brokers that responded, at least one. Without `controls` there is one, and its `origin` is empty. */

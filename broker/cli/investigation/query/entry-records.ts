@@ -3,8 +3,8 @@
 import { ocsfLine } from '../../../api/egress/ocsf/event.ts';
 import { FIELDS, type Field, isContextDimension, valuesOf } from '../../../audit/query/dimensions.ts';
 import type { LoggedEntry } from '../../../audit/query/queries.ts';
+import { type Approvers, type ApproversByEntry, NO_APPROVERS } from '../../../evidence/query/approvers.ts';
 import { csvRecord, jsonLine } from '../../shared/output.ts';
-import { type Approvers, type ApproversByEntry, NO_APPROVERS } from './approvers.ts';
 
 type Format = 'table' | 'jsonl' | 'csv';
 /** Only entries have an OCSF form. */

@@ -4,9 +4,9 @@ import { contextEntries, contextOf } from '../../../../policy/names/request-cont
 import { recordedEncryption } from '../../../../policy/replay/replay-inputs.ts';
 import { recordedAttested } from '../../../../policy/schema/identity-schema.ts';
 import { CATALOG_RECORD } from '../../../audit/entry/entry-details.ts';
+import { isEmergencyUse } from '../../../evidence/query/emergency.ts';
+import type { ManifestCause } from '../../../evidence/query/manifest-causes.ts';
 import { table } from '../../shared/output.ts';
-import { isEmergencyUse } from './emergency.ts';
-import type { ManifestCause } from './manifest-causes.ts';
 
 export type Entry = Readonly<Record<string, unknown>>;
 

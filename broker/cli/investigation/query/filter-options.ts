@@ -14,8 +14,8 @@ import {
 import { conditionsOf, type Filter } from '../../../audit/query/filter.ts';
 import { checkDimensionValue } from '../../../audit/query/values.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
+import { digestBytes } from '../../../evidence/query/digests.ts';
 import type { Options } from '../../shared/options.ts';
-import { digestBytes } from './digests.ts';
 
 type Row = readonly [flags: string, help: string, normalise?: (text: string) => string | undefined];
 

@@ -1,16 +1,14 @@
 /** Prints the gaps of an answer, and turns its verdict into the exit code. */
 
-import { acceptAdvice, gapText, sinceAfter } from '../../../audit/history/gap-advice.ts';
+import { gapText } from '../../../audit/history/gap-advice.ts';
 import { claimOf, type Gap, messagesOf, verdictOf } from '../../../audit/history/verdict.ts';
 import type { Coverage } from '../../../audit/query/queries.ts';
-import { type Advice, advice, mention } from '../../../common/advice.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
+import { ARCHIVE_ADVICE, gapAdvice } from '../../../evidence/query/gap-remedies.ts';
 import type { CliContext } from '../../shared/context.ts';
 import { paragraph } from '../../shared/layout.ts';
 import { printable } from '../../shared/output.ts';
-import { SET_ARCHIVE } from './archive-location.ts';
 
-export const ARCHIVE_ADVICE: Advice = advice`to include archived entries, ${SET_ARCHIVE}; or use ${mention('audit restore')} to add them to a copy of the log, and query it with --directory`;
 const ARCHIVE_HINT: string = String(ARCHIVE_ADVICE);
 
 export function coverageText({ scoped, prunedBefore, otherOrigins = [] }: Omit<Coverage, 'logSize'>): string {
@@ -38,13 +36,6 @@ export function incompleteText(gaps: readonly Gap[]): string {
 export function incompleteSummary(gaps: readonly Gap[], found: number): string {
   const { blocking } = verdictOf(gaps, claimOf(found));
   return blocking.map(({ message }) => paragraph('INCOMPLETE: ', message)).join('');
-}
-
-/** Adds to `acceptAdvice` the `--since` that avoids all its gaps. Only for a command that has that option. */
-export function gapAdvice(gaps: readonly Gap[]): string[] {
-  const since = sinceAfter(gaps);
-  if (since === undefined) return [];
-  return [...acceptAdvice(gaps), `to ask only about the time after the gap, use --since ${since}`];
 }
 
 /**

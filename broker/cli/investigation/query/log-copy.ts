@@ -13,12 +13,8 @@ import { FileStorage } from '../../../audit/write/file-storage.ts';
 import { readSegment, SEGMENTS, segmentGeneration } from '../../../audit/write/segment.ts';
 import { StorageError } from '../../../audit/write/storage.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
-import {
-  logFromDirectory,
-  type ReadableEntries,
-  toLogReadError,
-  withReadProgress,
-} from '../../input/log-entries.ts';
+import type { ReadableEntries } from '../../../evidence/query/open-log.ts';
+import { logFromDirectory, toLogReadError, withReadProgress } from '../../input/log-entries.ts';
 import type { CliContext } from '../../shared/context.ts';
 import { printable } from '../../shared/output.ts';
 

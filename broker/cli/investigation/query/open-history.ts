@@ -7,6 +7,10 @@ import { intercepted, withOrigin } from '../../../audit/query/multi-log.ts';
 import type { ControlClient } from '../../../client/control-client.ts';
 import { LastmileError } from '../../../client/transport/errors.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
+import { restrictionCheck } from '../../../evidence/query/broker-restrictions.ts';
+import { type Broker, type ClusterClient, clusterClient } from '../../../evidence/query/cluster-client.ts';
+import type { OpenHistory, OpenLog } from '../../../evidence/query/open-log.ts';
+import { isDenial } from '../../../evidence/shared/denied-request.ts';
 import { repeatable } from '../../input/arguments.ts';
 import { logFromBroker, logFromDirectory, toLogReadError } from '../../input/log-entries.ts';
 import type { Connection } from '../../runner/connections.ts';
@@ -17,27 +21,15 @@ import {
   withControlClient,
 } from '../../shared/connection.ts';
 import type { CliContext } from '../../shared/context.ts';
-import { isDenial } from '../../shared/denied-request.ts';
 import { rejectConnectionOptions, rejectUnusedOptions } from '../../shared/unused-options.ts';
 import { type ArchiveFlags, withArchives } from './archived-log.ts';
 import { brokerQueries } from './broker-queries.ts';
-import { restrictionCheck } from './broker-restrictions.ts';
 import { type Cluster, withCluster } from './cluster.ts';
-import { type Broker, type ClusterClient, clusterClient } from './cluster-client.ts';
-import type { OpenLog } from './open-log.ts';
 
 export interface HistoryFlags extends ArchiveFlags {
   readonly directory?: string | undefined;
   readonly index?: string | undefined;
   readonly also?: readonly string[];
-}
-
-export interface OpenHistory {
-  readonly history: History<OpenLog>;
-  /** The running brokers among the logs. */
-  readonly brokers: readonly Broker[];
-  /** Reads from all of `brokers`. Undefined if the first log is a copy. */
-  readonly client: ClusterClient | undefined;
 }
 
 function withLogOptions(command: Command, context: CliContext): Command {

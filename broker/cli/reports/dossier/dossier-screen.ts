@@ -1,12 +1,18 @@
 /** Summarizes a key dossier for one screen. */
 
 import { textsOf } from '../../../audit/history/verdict.ts';
-import { type Screen, someOf } from '../../shared/screen.ts';
-import { changeLine, isRollback, rollbacksFirst } from '../key-changes.ts';
-import { tokenName } from './assess.ts';
-import { attestationSummary, keyStatement, NO_PUBLIC_KEY, NOT_COVERED } from './attestation-text.ts';
-import type { Attestation } from './attested-versions.ts';
-import { type Dossier, VERDICTS } from './dossier-document.ts';
+import { tokenName } from '../../../evidence/reports/dossier/assess.ts';
+import {
+  attestationSummary,
+  keyStatement,
+  NO_PUBLIC_KEY,
+  NOT_COVERED,
+} from '../../../evidence/reports/dossier/attestation-text.ts';
+import type { Attestation } from '../../../evidence/reports/dossier/attested-versions.ts';
+import { type Dossier, VERDICTS } from '../../../evidence/reports/dossier/dossier-document.ts';
+import { changeLine, isRollback, rollbacksFirst } from '../../../evidence/reports/key-changes.ts';
+import { someOf } from '../../../evidence/shared/lists.ts';
+import type { Screen } from '../../shared/screen.ts';
 
 export function dossierScreen(dossier: Dossier): Screen {
   const { key, verdict, concerns, unproven, versions, events, users, reconciliation } = dossier;

@@ -1,9 +1,9 @@
 /** Reads key attestations and their roots from the files that a user names. */
 
+import { type EvidenceFile, MAX_ARCHIVE_BYTES } from '../../../evidence/key-attestation/attestation.ts';
+import type { FileContents } from '../../../evidence/key-attestation/evidence-files.ts';
 import { repeatable } from '../../input/arguments.ts';
 import { readFileBytes } from '../../input/files.ts';
-import { type EvidenceFile, MAX_ARCHIVE_BYTES } from '../../key-attestation/attestation.ts';
-import type { FileContents } from '../../key-attestation/evidence-files.ts';
 import type { CliContext } from '../../shared/context.ts';
 import { printable } from '../../shared/output.ts';
 

@@ -2,13 +2,18 @@
 
 import { isKeyName } from '../../../../policy/names/key-name.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
+import type { Attestation } from '../../../evidence/reports/dossier/attested-versions.ts';
+import {
+  adviceOn,
+  type Cause,
+  causesText,
+  distinctCauses,
+} from '../../../evidence/reports/dossier/causes.ts';
+import { someOf } from '../../../evidence/shared/lists.ts';
 import { repeatable } from '../../input/arguments.ts';
 import type { CliContext } from '../../shared/context.ts';
 import type { FlagsOf } from '../../shared/options.ts';
 import { printable } from '../../shared/output.ts';
-import { someOf } from '../../shared/screen.ts';
-import type { Attestation } from './attested-versions.ts';
-import { adviceOn, type Cause, causesText, distinctCauses } from './causes.ts';
 import { readPublicKeyDigests } from './public-key-files.ts';
 
 export const EXPECTATIONS = {

@@ -6,10 +6,10 @@ import { parseSshPublicKey } from '../../../approvals/signatures/ssh-wire.ts';
 import { jsonMistake } from '../../../base/pasted.ts';
 import { publicKeySha256 } from '../../../common/crypto/public-key-digest.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
+import { parseCertificate } from '../../../evidence/key-attestation/certificate.ts';
+import { derItems, textIn } from '../../../evidence/shared/der-items.ts';
 import { publicKeyOfJwk } from '../../../proto/jwk.ts';
-import { derItems, textIn } from '../../input/der-items.ts';
 import { readFileBytes } from '../../input/files.ts';
-import { parseCertificate } from '../../key-attestation/certificate.ts';
 import type { CliContext } from '../../shared/context.ts';
 import { printable } from '../../shared/output.ts';
 

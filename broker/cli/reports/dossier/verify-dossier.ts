@@ -6,21 +6,34 @@ import { leafHash } from '../../../audit/tlog/hash.ts';
 import { parseTlogProof } from '../../../audit/tlog/tlog-proof.ts';
 import { lastmile } from '../../../base/command-hint.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
+import type { EvidenceFile } from '../../../evidence/key-attestation/attestation.ts';
+import { readEvidence, readRoots } from '../../../evidence/key-attestation/evidence-files.ts';
+import { verifyContents, withoutOtherKeys } from '../../../evidence/key-attestation/verify.ts';
+import {
+  attestationSummary,
+  keyStatement,
+  NO_PUBLIC_KEY,
+  NOT_COVERED,
+  rootsOf,
+} from '../../../evidence/reports/dossier/attestation-text.ts';
+import {
+  type Attestation,
+  type AttestedVersion,
+  requireAllMatched,
+} from '../../../evidence/reports/dossier/attested-versions.ts';
+import { LOG_PUBLIC_KEYS } from '../../../evidence/reports/dossier/causes.ts';
+import { enclosureIn } from '../../../evidence/reports/dossier/enclosure.ts';
+import { keysInEntries } from '../../../evidence/reports/dossier/public-keys.ts';
+import type { Receipt } from '../../../evidence/reports/dossier/receipts.ts';
+import { attestationVerdict, requireAttested } from '../../../evidence/reports/dossier/verdict.ts';
+import { checkReceipt, checkReceiptWitnesses } from '../../../evidence/shared/check-receipt.ts';
 import { readTextFile } from '../../input/files.ts';
 import { readTrustOptions, type TrustFlags } from '../../input/witness-policy.ts';
-import type { EvidenceFile } from '../../key-attestation/attestation.ts';
-import { readEvidence, readRoots } from '../../key-attestation/evidence-files.ts';
-import { verifyContents, withoutOtherKeys } from '../../key-attestation/verify.ts';
 import type { Answer } from '../../runner/answer.ts';
-import { checkReceipt, checkReceiptWitnesses } from '../../shared/check-receipt.ts';
 import type { CliContext } from '../../shared/context.ts';
 import { list, paragraph } from '../../shared/layout.ts';
 import type { FlagsOf } from '../../shared/options.ts';
 import { printable, table } from '../../shared/output.ts';
-import { attestationSummary, keyStatement, NO_PUBLIC_KEY, NOT_COVERED, rootsOf } from './attestation-text.ts';
-import { type Attestation, type AttestedVersion, requireAllMatched } from './attested-versions.ts';
-import { LOG_PUBLIC_KEYS } from './causes.ts';
-import { enclosureIn } from './enclosure.ts';
 import { type ATTESTATION_TRUST, readEvidenceFiles, warnOfPrivateKeys } from './evidence-files.ts';
 import {
   checkExpectations,
@@ -29,9 +42,6 @@ import {
   readExpectations,
   requireExpected,
 } from './expectations.ts';
-import { keysInEntries } from './public-keys.ts';
-import type { Receipt } from './receipts.ts';
-import { attestationVerdict, requireAttested } from './verdict.ts';
 
 type Flags = TrustFlags & FlagsOf<typeof ATTESTATION_TRUST & typeof EXPECTATIONS>;
 

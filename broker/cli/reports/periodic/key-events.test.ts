@@ -4,12 +4,12 @@ import { tenantSeparator } from '../../../../policy/tenants/parts.ts';
 import { ANNA, person } from '../../../../test/fakes/approvals/quorum-policy.ts';
 import { AccessLogs, id } from '../../../../test/fakes/audit/access-logs.ts';
 import { messagesOf } from '../../../audit/history/verdict.ts';
-import { renderHtml } from '../../document/html.ts';
-import { renderMarkdown } from '../../document/markdown.ts';
+import { renderHtml } from '../../../evidence/document/html.ts';
+import { renderMarkdown } from '../../../evidence/document/markdown.ts';
+import { gatherPeriod } from '../../../evidence/reports/periodic/periodic.ts';
+import { periodicDocument } from '../../../evidence/reports/periodic/periodic-document.ts';
 import { renderTerminal } from '../../document/terminal.ts';
 import { screenText } from '../../shared/screen.ts';
-import { gatherPeriod } from './periodic.ts';
-import { periodicDocument } from './periodic-document.ts';
 import { periodicScreen } from './periodic-screen.ts';
 
 const KEY = 'release/code';

@@ -3,23 +3,29 @@
 import { textsOf } from '../../../audit/history/verdict.ts';
 import { type CommandLine, lastmileLine, withOptions } from '../../../base/command-hint.ts';
 import { type Advice, commandStep } from '../../../common/advice.ts';
+import { plainText } from '../../../evidence/document/builders.ts';
+import { formatPeriod, formatTime } from '../../../evidence/document/format.ts';
+import { type SubjectContainment, selectorOf } from '../../../evidence/impact/finding-containment.ts';
+import {
+  type AccessChange,
+  authorsLine,
+  isSingleEntry,
+  ranked,
+} from '../../../evidence/reports/access-history/access-changes.ts';
+import { SELF_GRANT } from '../../../evidence/reports/access-history/description.ts';
+import { detectorWarnings } from '../../../evidence/reports/blocks.ts';
+import { changeLine, rollbacksFirst } from '../../../evidence/reports/key-changes.ts';
+import { describeChange } from '../../../evidence/reports/log-records.ts';
+import { type Destruction, describeKeyChange } from '../../../evidence/reports/periodic/key-life.ts';
+import type { PeriodicReport } from '../../../evidence/reports/periodic/periodic.ts';
+import { totalsOf } from '../../../evidence/reports/periodic/periodic-document.ts';
+import { neededApproval, usesText } from '../../../evidence/reports/periodic/unapproved-uses.ts';
+import { someOf, tally } from '../../../evidence/shared/lists.ts';
 import { WRONG_NETWORK } from '../../../incident/anomaly/signals.ts';
 import { KEY_FREEZE } from '../../../incident/impact/freezes.ts';
-import { plainText } from '../../document/builders.ts';
-import { formatPeriod, formatTime } from '../../document/format.ts';
 import { statField } from '../../document/terminal.ts';
-import { type SubjectContainment, selectorOf } from '../../investigation/impact/finding-containment.ts';
 import { shortened } from '../../shared/layout.ts';
-import { ITEM_LENGTH, type Screen, someOf, tally } from '../../shared/screen.ts';
-import { type AccessChange, authorsLine, isSingleEntry, ranked } from '../access-history/access-changes.ts';
-import { SELF_GRANT } from '../access-history/description.ts';
-import { detectorWarnings } from '../blocks.ts';
-import { changeLine, rollbacksFirst } from '../key-changes.ts';
-import { describeChange } from '../log-records.ts';
-import { type Destruction, describeKeyChange } from './key-life.ts';
-import type { PeriodicReport } from './periodic.ts';
-import { totalsOf } from './periodic-document.ts';
-import { neededApproval, usesText } from './unapproved-uses.ts';
+import { ITEM_LENGTH, type Screen } from '../../shared/screen.ts';
 
 export function periodicScreen(report: PeriodicReport): Screen {
   const [worstNews = report.headline.text, ...otherNews] = report.news;

@@ -2,11 +2,16 @@
 
 import { textsOf } from '../../../audit/history/verdict.ts';
 import { concat } from '../../../common/advice.ts';
-import { formatCount } from '../../document/format.ts';
-import { type Screen, someOf } from '../../shared/screen.ts';
-import { listedFromAnywhere } from './certificate-from-anywhere.ts';
-import { isJudged, type PostureRow } from './checks.ts';
-import { failuresIn, type PostureReport, withAlternatives } from './report.ts';
+import { formatCount } from '../../../evidence/document/format.ts';
+import { listedFromAnywhere } from '../../../evidence/reports/posture/certificate-from-anywhere.ts';
+import { isJudged, type PostureRow } from '../../../evidence/reports/posture/checks.ts';
+import {
+  failuresIn,
+  type PostureReport,
+  withAlternatives,
+} from '../../../evidence/reports/posture/report.ts';
+import { someOf } from '../../../evidence/shared/lists.ts';
+import type { Screen } from '../../shared/screen.ts';
 
 /** The subjects follow each of these. Any other check reports events, and its first row speaks for it. */
 const CAUSES: Readonly<Record<string, string>> = {

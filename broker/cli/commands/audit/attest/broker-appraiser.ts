@@ -7,13 +7,13 @@ import { leafHash } from '../../../../audit/tlog/hash.ts';
 import { parseVerifierKey } from '../../../../audit/tlog/note.ts';
 import type { ControlClient } from '../../../../client/control-client.ts';
 import { CliError, EXIT } from '../../../../common/errors/cli-error.ts';
+import { checkReceipt } from '../../../../evidence/shared/check-receipt.ts';
 import type { HardwareSource } from '../../../../identity/hardware/source.ts';
 import { VerifierProcess } from '../../../../identity/verifier/parent/verifier-process.ts';
 import type { HardwareRequest, HardwareResponse } from '../../../../identity/verifier/protocol.ts';
 import { BROKER_NONCE_BYTES, brokerBinding, tlsKeyDigest } from '../../../../proto/broker-evidence.ts';
 import type { AttestBrokerRequest } from '../../../../proto/gen/lastmile/v1/AttestBrokerRequest.ts';
 import type { MemberAddress__Output } from '../../../../proto/gen/lastmile/v1/MemberAddress.ts';
-import { checkReceipt } from '../../../shared/check-receipt.ts';
 import type { CliContext } from '../../../shared/context.ts';
 
 export interface BrokerAppraisal {

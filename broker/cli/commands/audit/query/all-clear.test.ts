@@ -6,8 +6,8 @@ import { AuditLogFixture, draftOf } from '../../../../../test/fakes/audit/audit-
 import { CommandLine } from '../../../../../test/fakes/commands/command-line.ts';
 import { refusal } from '../../../../../test/fakes/network/fake-broker.ts';
 import { FileStorage } from '../../../../audit/write/file-storage.ts';
-import { renderHtml } from '../../../document/html.ts';
-import { renderMarkdown } from '../../../document/markdown.ts';
+import { renderHtml } from '../../../../evidence/document/html.ts';
+import { renderMarkdown } from '../../../../evidence/document/markdown.ts';
 
 const API = 'spiffe://example.org/api';
 const POLICY = `version: 1

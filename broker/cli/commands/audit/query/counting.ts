@@ -6,16 +6,12 @@ import type { Filter } from '../../../../audit/query/filter.ts';
 import { type NamedLog, totalOf } from '../../../../audit/query/multi-log.ts';
 import type { LeafRange } from '../../../../audit/query/queries.ts';
 import { countRequests, GroupSums } from '../../../../audit/query/request-counts.ts';
+import { excludedRepeats, mergedRepeats } from '../../../../evidence/query/merged-repeats.ts';
+import type { OpenHistory } from '../../../../evidence/query/open-log.ts';
+import { missingNames, namesToCheck, unknownNamesJson } from '../../../../evidence/query/unknown-names.ts';
 import { countsText, namedRows, requestsNote, rowsOf } from '../../../investigation/query/counts.ts';
 import { coverageText, incompleteSummary } from '../../../investigation/query/gap-output.ts';
-import { excludedRepeats, mergedRepeats } from '../../../investigation/query/merged-repeats.ts';
-import type { OpenHistory } from '../../../investigation/query/open-history.ts';
-import {
-  missingNames,
-  namesToCheck,
-  unknownNamesJson,
-  unknownNamesText,
-} from '../../../investigation/query/unknown-names.ts';
+import { unknownNamesText } from '../../../investigation/query/unknown-names-text.ts';
 import { printable } from '../../../shared/output.ts';
 import {
   entriesText,

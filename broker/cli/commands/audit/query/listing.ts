@@ -14,23 +14,23 @@ import {
   type Page,
 } from '../../../../audit/query/queries.ts';
 import { byRequestTime, firstRequests } from '../../../../audit/query/request-listing.ts';
-import { approversOf, unreadApprovers } from '../../../investigation/query/approvers.ts';
-import { CSV_HEADER, entryRecord } from '../../../investigation/query/entry-records.ts';
-import { entriesWithRows, entryTable } from '../../../investigation/query/entry-table.ts';
-import { spellingHint } from '../../../investigation/query/filter-options.ts';
-import { coverageText } from '../../../investigation/query/gap-output.ts';
-import { manifestCauses } from '../../../investigation/query/manifest-causes.ts';
-import { excludedRepeats, mergedRepeats } from '../../../investigation/query/merged-repeats.ts';
-import type { OpenHistory } from '../../../investigation/query/open-history.ts';
-import { lateRepeats, PeriodBounds } from '../../../investigation/query/period-bounds.ts';
+import { approversOf, unreadApprovers } from '../../../../evidence/query/approvers.ts';
+import { manifestCauses } from '../../../../evidence/query/manifest-causes.ts';
+import { excludedRepeats, mergedRepeats } from '../../../../evidence/query/merged-repeats.ts';
+import type { OpenHistory } from '../../../../evidence/query/open-log.ts';
+import { lateRepeats, PeriodBounds } from '../../../../evidence/query/period-bounds.ts';
 import {
   missingNames,
   namesToCheck,
   type UnknownName,
   unknownNamesJson,
-  unknownNamesText,
-} from '../../../investigation/query/unknown-names.ts';
-import type { Omission } from '../../../shared/omissions.ts';
+} from '../../../../evidence/query/unknown-names.ts';
+import type { Omission } from '../../../../evidence/shared/omissions.ts';
+import { CSV_HEADER, entryRecord } from '../../../investigation/query/entry-records.ts';
+import { entriesWithRows, entryTable } from '../../../investigation/query/entry-table.ts';
+import { spellingHint } from '../../../investigation/query/filter-options.ts';
+import { coverageText } from '../../../investigation/query/gap-output.ts';
+import { unknownNamesText } from '../../../investigation/query/unknown-names-text.ts';
 import { csvRecord, jsonLine } from '../../../shared/output.ts';
 import {
   entriesText,

@@ -1,14 +1,14 @@
 /** Answers `audit query --person`, and adds to the answer which names were searched. */
 
 import { type Filter, narrowed } from '../../../../audit/query/filter.ts';
-import type { OpenHistory } from '../../../investigation/query/open-history.ts';
+import type { OpenHistory } from '../../../../evidence/query/open-log.ts';
 import {
   type AskedName,
   type UnknownName,
   unknownNames,
   unknownNamesJson,
-  unknownNamesText,
-} from '../../../investigation/query/unknown-names.ts';
+} from '../../../../evidence/query/unknown-names.ts';
+import { unknownNamesText } from '../../../investigation/query/unknown-names-text.ts';
 import { printable } from '../../../shared/output.ts';
 import { periodText } from './person/link-spans.ts';
 import type { LinkedName, PersonHistory } from './person/name-history.ts';

@@ -6,6 +6,7 @@ import type { Question } from '../../../../audit/history/history.ts';
 import type { Gap } from '../../../../audit/history/verdict.ts';
 import { unqueriedOrigins } from '../../../../audit/query/multi-log.ts';
 import { type Coverage, DEFAULT_LIMIT } from '../../../../audit/query/queries.ts';
+import type { Omission } from '../../../../evidence/shared/omissions.ts';
 import { count, positiveInteger } from '../../../input/arguments.ts';
 import { timeOrAgo } from '../../../input/time.ts';
 import { ENTRY_FORMAT } from '../../../investigation/query/entry-records.ts';
@@ -13,7 +14,6 @@ import { dimensionList, FILTER_OPTIONS } from '../../../investigation/query/filt
 import { coverageText, omittedLogsText } from '../../../investigation/query/gap-output.ts';
 import { ALSO, type HistoryFlags, selectsOneBroker } from '../../../investigation/query/open-history.ts';
 import type { Output } from '../../../runner/printing.ts';
-import type { Omission } from '../../../shared/omissions.ts';
 import type { FlagsOf } from '../../../shared/options.ts';
 import { printable } from '../../../shared/output.ts';
 

@@ -6,8 +6,11 @@ import { type Filter, TAIL_CALLS_FILTER } from '../../../../audit/query/filter.t
 import { firstEntries, type LoggedEntry } from '../../../../audit/query/queries.ts';
 import type { ControlClient } from '../../../../client/control-client.ts';
 import { LastmileError } from '../../../../client/transport/errors.ts';
+import { type ApproversByEntry, approversOf } from '../../../../evidence/query/approvers.ts';
+import { type ManifestCauses, manifestCauses } from '../../../../evidence/query/manifest-causes.ts';
+import { oneNameNote } from '../../../../evidence/query/one-name.ts';
+import { withTokenSerials } from '../../../../evidence/query/token-names.ts';
 import { count, positiveInteger } from '../../../input/arguments.ts';
-import { type ApproversByEntry, approversOf } from '../../../investigation/query/approvers.ts';
 import { brokerQueries, filterMessage, loggedEntry } from '../../../investigation/query/broker-queries.ts';
 import {
   CSV_HEADER,
@@ -18,9 +21,6 @@ import {
 import { entryTable } from '../../../investigation/query/entry-table.ts';
 import { FILTER_OPTIONS, filterFromOptions } from '../../../investigation/query/filter-options.ts';
 import { coverageText } from '../../../investigation/query/gap-output.ts';
-import { type ManifestCauses, manifestCauses } from '../../../investigation/query/manifest-causes.ts';
-import { oneNameNote } from '../../../investigation/query/one-name.ts';
-import { withTokenSerials } from '../../../investigation/query/token-names.ts';
 import { CONTROL } from '../../../runner/connections.ts';
 import { commandsOf } from '../../../runner/runner.ts';
 import type { CliContext } from '../../../shared/context.ts';

@@ -13,13 +13,10 @@ import {
 import { lastmile } from '../../../../base/command-hint.ts';
 import { LastmileError } from '../../../../client/transport/errors.ts';
 import { CliError, EXIT } from '../../../../common/errors/cli-error.ts';
+import type { OpenHistory } from '../../../../evidence/query/open-log.ts';
 import type { ReconcileResponse__Output } from '../../../../proto/gen/lastmile/v1/ReconcileResponse.ts';
 import { incompleteText, requireComplete } from '../../../investigation/query/gap-output.ts';
-import {
-  type OpenHistory,
-  selectsOneBroker,
-  withHistory,
-} from '../../../investigation/query/open-history.ts';
+import { selectsOneBroker, withHistory } from '../../../investigation/query/open-history.ts';
 import { CONTROL, type Connection } from '../../../runner/connections.ts';
 import { commandsOf } from '../../../runner/runner.ts';
 import type { ConnectionFlags } from '../../../shared/connection.ts';

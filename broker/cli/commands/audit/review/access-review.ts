@@ -12,11 +12,13 @@ import { type Dimension, valuesOf } from '../../../../audit/query/dimensions.ts'
 import type { Filter } from '../../../../audit/query/filter.ts';
 import { findMigrations, MIGRATION_OPERATIONS, type Migrator } from '../../../../audit/query/migrations.ts';
 import { countAll, type LogQueries } from '../../../../audit/query/queries.ts';
+import { type Access, modelOf } from '../../../../evidence/query/active-policy.ts';
+import type { OpenHistory } from '../../../../evidence/query/open-log.ts';
 import { timeOrAgo } from '../../../input/time.ts';
 import { requireComplete } from '../../../investigation/query/gap-output.ts';
-import { ALSO, HISTORY, type OpenHistory } from '../../../investigation/query/open-history.ts';
-import { type Access, modelOf, reviewedPolicy } from '../../../investigation/query/reviewed-policy.ts';
-import { unknownNamesText } from '../../../investigation/query/unknown-names.ts';
+import { ALSO, HISTORY } from '../../../investigation/query/open-history.ts';
+import { reviewedPolicy } from '../../../investigation/query/reviewed-policy.ts';
+import { unknownNamesText } from '../../../investigation/query/unknown-names-text.ts';
 import { keyReviewScreen, keyReviewText } from '../../../reports/access-review/key-access.ts';
 import { commandsOf } from '../../../runner/runner.ts';
 import type { CliContext } from '../../../shared/context.ts';

@@ -7,24 +7,27 @@ import { powersBeyond } from '../../../../../policy/review/person-access.ts';
 import { spiffeIdOrUndefined } from '../../../../../policy/rule/scope.ts';
 import { authorText, overrideText } from '../../../../audit/entry/policy-author.ts';
 import { type Gap, textsOf } from '../../../../audit/history/verdict.ts';
-import { formatTime } from '../../../document/format.ts';
-import { timeOrAgo } from '../../../input/time.ts';
-import { gapAdvice, requireCompleteListing } from '../../../investigation/query/gap-output.ts';
-import { ALSO, HISTORY, type OpenHistory } from '../../../investigation/query/open-history.ts';
-import { modelIfReadable } from '../../../investigation/query/reviewed-policy.ts';
+import { formatTime } from '../../../../evidence/document/format.ts';
+import { modelIfReadable } from '../../../../evidence/query/active-policy.ts';
+import { gapAdvice } from '../../../../evidence/query/gap-remedies.ts';
+import type { OpenHistory } from '../../../../evidence/query/open-log.ts';
 import {
   type UnknownName,
   unknownNames,
   unknownNamesJson,
   unknownNameText,
-} from '../../../investigation/query/unknown-names.ts';
-import { type Grant, grantsOf } from '../../../reports/access-history/grants.ts';
-import { type LinkedPerson, notIncludedText } from '../../../reports/linked-powers.ts';
-import { storedPolicy } from '../../../reports/stored-policy.ts';
+} from '../../../../evidence/query/unknown-names.ts';
+import { type Grant, grantsOf } from '../../../../evidence/reports/access-history/grants.ts';
+import type { LinkedPerson } from '../../../../evidence/reports/linked-powers.ts';
+import { storedPolicy } from '../../../../evidence/reports/stored-policy.ts';
+import { someOf } from '../../../../evidence/shared/lists.ts';
+import { timeOrAgo } from '../../../input/time.ts';
+import { requireCompleteListing } from '../../../investigation/query/gap-output.ts';
+import { ALSO, HISTORY } from '../../../investigation/query/open-history.ts';
+import { notIncludedText } from '../../../reports/linked-powers-text.ts';
 import { commandsOf } from '../../../runner/runner.ts';
 import type { CliContext } from '../../../shared/context.ts';
 import { paragraph } from '../../../shared/layout.ts';
-import { someOf } from '../../../shared/screen.ts';
 
 interface Grants {
   readonly workload: string;

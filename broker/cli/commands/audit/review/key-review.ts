@@ -8,13 +8,15 @@ import { accessToKey } from '../../../../../policy/review/key-access.ts';
 import type { KeyUser } from '../../../../../policy/review/key-users.ts';
 import { matchesPattern, parseSpiffeIdPattern } from '../../../../../policy/rule/pattern.ts';
 import { countAll, type Period } from '../../../../audit/query/queries.ts';
-import { clientOf, type OpenHistory } from '../../../investigation/query/open-history.ts';
-import { modelOf, reviewedPolicy } from '../../../investigation/query/reviewed-policy.ts';
-import { unknownNames, unknownNamesJson } from '../../../investigation/query/unknown-names.ts';
-import { unknownApprovals } from '../../../reports/access-history/past-approvals.ts';
-import { reviewKeyNow } from '../../../reports/access-review/key-review.ts';
+import { modelOf } from '../../../../evidence/query/active-policy.ts';
+import type { OpenHistory } from '../../../../evidence/query/open-log.ts';
+import { unknownNames, unknownNamesJson } from '../../../../evidence/query/unknown-names.ts';
+import { unknownApprovals } from '../../../../evidence/reports/access-history/past-approvals.ts';
+import { reviewKeyNow } from '../../../../evidence/reports/access-review/key-review.ts';
+import { isDenial } from '../../../../evidence/shared/denied-request.ts';
+import { clientOf } from '../../../investigation/query/open-history.ts';
+import { reviewedPolicy } from '../../../investigation/query/reviewed-policy.ts';
 import type { CliContext } from '../../../shared/context.ts';
-import { isDenial } from '../../../shared/denied-request.ts';
 import type { PastInputs } from './past-review.ts';
 
 interface Asked {

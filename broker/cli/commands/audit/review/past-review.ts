@@ -11,15 +11,15 @@ import { loadPolicy, MAX_POLICY_BYTES } from '../../../../../policy/load/load.ts
 import type { Freeze } from '../../../../../policy/review/frozen.ts';
 import type { Gap } from '../../../../audit/history/verdict.ts';
 import { CliError, EXIT } from '../../../../common/errors/cli-error.ts';
-import { formatTime } from '../../../document/format.ts';
+import { formatTime } from '../../../../evidence/document/format.ts';
+import type { Access } from '../../../../evidence/query/active-policy.ts';
+import type { OpenHistory } from '../../../../evidence/query/open-log.ts';
+import { type Unknown, unknown } from '../../../../evidence/reports/access-history/evidence.ts';
+import { accessAt, type PastAccess } from '../../../../evidence/reports/access-history/past-access.ts';
+import { writtenPolicyOf } from '../../../../evidence/reports/access-history/past-policies.ts';
+import { storedPolicy } from '../../../../evidence/reports/stored-policy.ts';
 import { readFileBytes } from '../../../input/files.ts';
 import { incompleteSummary } from '../../../investigation/query/gap-output.ts';
-import type { OpenHistory } from '../../../investigation/query/open-history.ts';
-import type { Access } from '../../../investigation/query/reviewed-policy.ts';
-import { type Unknown, unknown } from '../../../reports/access-history/evidence.ts';
-import { accessAt, type PastAccess } from '../../../reports/access-history/past-access.ts';
-import { writtenPolicyOf } from '../../../reports/access-history/past-policies.ts';
-import { storedPolicy } from '../../../reports/stored-policy.ts';
 import type { CliContext } from '../../../shared/context.ts';
 import { list, paragraph } from '../../../shared/layout.ts';
 

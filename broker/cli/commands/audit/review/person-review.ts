@@ -1,10 +1,12 @@
 /** Implements `lastmile audit access-review --person`, which shows all the powers of one person. */
 
 import { InvalidArgumentError } from 'commander';
-import { clientOf, type OpenHistory } from '../../../investigation/query/open-history.ts';
-import { type Access, modelOf, reviewedPolicy } from '../../../investigation/query/reviewed-policy.ts';
-import { answerConclusion, answerLists } from '../../../reports/access-review/person-answer.ts';
-import { lookUpPerson, type PersonAnswer } from '../../../reports/access-review/person-lookup.ts';
+import { type Access, modelOf } from '../../../../evidence/query/active-policy.ts';
+import type { OpenHistory } from '../../../../evidence/query/open-log.ts';
+import { answerConclusion, answerLists } from '../../../../evidence/reports/access-review/person-answer.ts';
+import { lookUpPerson, type PersonAnswer } from '../../../../evidence/reports/access-review/person-lookup.ts';
+import { clientOf } from '../../../investigation/query/open-history.ts';
+import { reviewedPolicy } from '../../../investigation/query/reviewed-policy.ts';
 import type { CliContext } from '../../../shared/context.ts';
 import { list, paragraph } from '../../../shared/layout.ts';
 import { screenText } from '../../../shared/screen.ts';

@@ -6,6 +6,7 @@ import { compileLoadedPolicy } from '../../../../../policy/decide/compile.ts';
 import { withoutSchedules } from '../../../../../policy/review/without-schedules.ts';
 import { commandName } from '../../../../base/command-hint.ts';
 import { CliError, EXIT } from '../../../../common/errors/cli-error.ts';
+import type { OpenHistory } from '../../../../evidence/query/open-log.ts';
 import { collect } from '../../../input/arguments.ts';
 import { requireRange, timeOrAgo } from '../../../input/time.ts';
 import { coverageText, incompleteText, requireComplete } from '../../../investigation/query/gap-output.ts';
@@ -13,7 +14,6 @@ import {
   ALSO,
   HISTORY,
   type HistoryFlags,
-  type OpenHistory,
   selectsOneBroker,
 } from '../../../investigation/query/open-history.ts';
 import { reviewedPolicy, section } from '../../../investigation/query/reviewed-policy.ts';

@@ -4,9 +4,13 @@ import type { Usage } from '../../../../../policy/review/access-review.ts';
 import { matchesId } from '../../../../../policy/review/frozen.ts';
 import { parseSpiffeIdPattern } from '../../../../../policy/rule/pattern.ts';
 import { commandName } from '../../../../base/command-hint.ts';
+import {
+  approverNames,
+  marksOf,
+  withMarks,
+} from '../../../../evidence/reports/access-review/key-controls.ts';
 import { coverageText, incompleteText } from '../../../investigation/query/gap-output.ts';
 import { section } from '../../../investigation/query/reviewed-policy.ts';
-import { approverNames, marksOf, withMarks } from '../../../reports/access-review/key-access.ts';
 import type { CliContext } from '../../../shared/context.ts';
 import { fields } from '../../../shared/output.ts';
 import type { UseReview } from './access-review.ts';

@@ -3,8 +3,8 @@
 import type { Command } from 'commander';
 import { restoreArchived } from '../../../../audit/retention/restore.ts';
 import { CliError, EXIT } from '../../../../common/errors/cli-error.ts';
+import { SET_ARCHIVE } from '../../../../evidence/query/gap-remedies.ts';
 import { timeOrAgo } from '../../../input/time.ts';
-import { SET_ARCHIVE } from '../../../investigation/query/archive-location.ts';
 import type { CliContext } from '../../../shared/context.ts';
 import { json, write } from '../../../shared/output.ts';
 import { type DirectoryFlags, selectedArchive, withLogDirectory } from './directories.ts';

@@ -5,11 +5,11 @@ import { compileLoadedPolicy } from '../../../../../policy/decide/compile.ts';
 import { hasPolicyAccess } from '../../../../../policy/decide/has-access.ts';
 import { decodeText } from '../../../../base/decode.ts';
 import type { ControlClient } from '../../../../client/control-client.ts';
+import { loadedPolicy } from '../../../../evidence/shared/loaded-policy.ts';
 import { credentialKeyOf } from '../../../../identity/credential-key.ts';
 import { suspectsIn } from '../../../../incident/impact/certificate-names.ts';
 import type { LastmileConfig } from '../../../../server/config/config.ts';
 import { cutOffsIn, isCutOff } from '../../../../state/cut-offs.ts';
-import { loadedPolicy } from '../../../input/policy-file.ts';
 import { spiffeIdIn } from './identity-files.ts';
 import { awaitSecondAfter } from './start-time.ts';
 

@@ -4,8 +4,8 @@ import { compileLoadedPolicy } from '../../../../../policy/decide/compile.ts';
 import type { PolicySet } from '../../../../../policy/decision.ts';
 import { type LoadedPolicy, loadPolicy } from '../../../../../policy/load/load.ts';
 import { Frozen } from '../../../../../policy/review/frozen.ts';
+import { requireValid } from '../../../../evidence/shared/loaded-policy.ts';
 import type { FreezeRecord__Output } from '../../../../proto/gen/lastmile/v1/FreezeRecord.ts';
-import { requireValid } from '../../../input/policy-file.ts';
 import type { Instance } from '../../workload/instance.ts';
 
 export interface CurrentAccess {

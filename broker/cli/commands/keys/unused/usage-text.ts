@@ -2,7 +2,7 @@
 
 import { textsOf } from '../../../../audit/history/verdict.ts';
 import { advice, mention, type Text } from '../../../../common/advice.ts';
-import { formatTime } from '../../../document/format.ts';
+import { formatTime } from '../../../../evidence/document/format.ts';
 import { paragraph, wrappedFields } from '../../../shared/layout.ts';
 import { table } from '../../../shared/output.ts';
 import type { KeyUsage, Note, Usage } from './usage.ts';

@@ -3,6 +3,13 @@
 import { decodeLossily, decodeStream, InputFileError } from '../../../../base/decode.ts';
 import { CliError } from '../../../../common/errors/cli-error.ts';
 import { splitLines } from '../../../../common/text/read-lines.ts';
+import {
+  type StoredRow,
+  type StoredRows,
+  type StoredValue,
+  storedValueOf,
+} from '../../../../evidence/find/reads/stored-value.ts';
+import { MIB } from '../../../../evidence/find/signed-files/reader.ts';
 import { sha256Text } from '../../../../keys/algorithms.ts';
 import { inputName } from '../../../input/files.ts';
 import {
@@ -11,25 +18,6 @@ import {
   type InputEncoding,
 } from '../../../input/records/record-encodings.ts';
 import { ESCAPED_TWICE, type Row, rowsIn } from '../../../input/records/record-lines.ts';
-import { MIB } from '../signed-files/reader.ts';
-import { type StoredValue, storedValueOf } from './stored-value.ts';
-
-export interface StoredRow {
-  readonly name: string;
-  /** A record's `id`. */
-  readonly id?: string | undefined;
-  readonly stored: StoredValue;
-  /** Why it is unreadable. */
-  readonly problem?: string | undefined;
-}
-
-export interface StoredRows {
-  readonly rows?: readonly StoredRow[];
-  /** The records whose ciphertext is NULL. */
-  readonly nulls?: number;
-  /** Set instead of `rows` if the file seems to hold ciphertexts, but none can be read. */
-  readonly doubt?: string;
-}
 
 const MAX_LINE_LENGTH = 64 * MIB;
 /** A file that starts with this many invalid records is something else, such as a log, and may have any size. */

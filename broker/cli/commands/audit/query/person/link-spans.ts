@@ -4,11 +4,11 @@ import { type Gap, unreadGap } from '../../../../../audit/history/verdict.ts';
 import type { NamedLog } from '../../../../../audit/query/multi-log.ts';
 import { firstEntries, type LogQueries, type Period } from '../../../../../audit/query/queries.ts';
 import { LastmileError } from '../../../../../client/transport/errors.ts';
+import type { OpenHistory } from '../../../../../evidence/query/open-log.ts';
+import { PastPolicies } from '../../../../../evidence/reports/access-history/past-policies.ts';
+import { AccessTimeline } from '../../../../../evidence/reports/access-history/timeline.ts';
+import { storedPolicy } from '../../../../../evidence/reports/stored-policy.ts';
 import { causeOf } from '../../../../../proto/causes.ts';
-import type { OpenHistory } from '../../../../investigation/query/open-history.ts';
-import { PastPolicies } from '../../../../reports/access-history/past-policies.ts';
-import { AccessTimeline } from '../../../../reports/access-history/timeline.ts';
-import { storedPolicy } from '../../../../reports/stored-policy.ts';
 import { adviseOn } from '../../../../shared/failure.ts';
 import { joined, type LinkSpan } from './name-history.ts';
 

@@ -17,7 +17,10 @@ import {
 } from '../../../../../../policy/review/people.ts';
 import { patternCovers } from '../../../../../../policy/rule/pattern.ts';
 import type { Period } from '../../../../../audit/query/queries.ts';
-import { type Holder, holdersOfEntries } from '../../../../reports/access-review/approver-holders.ts';
+import {
+  type Holder,
+  holdersOfEntries,
+} from '../../../../../evidence/reports/access-review/approver-holders.ts';
 
 /** Together, the spans cover all time, oldest first. */
 export interface LinkSpan extends Period {

@@ -4,7 +4,7 @@ import { AuditLogFixture, draftOf } from '../../../../../../test/fakes/audit/aud
 import { History } from '../../../../../audit/history/history.ts';
 import { allEntries } from '../../../../../audit/query/queries.ts';
 import type { Sequencer } from '../../../../../audit/sequencer.ts';
-import { excludedRepeats } from '../../../../investigation/query/merged-repeats.ts';
+import { excludedRepeats } from '../../../../../evidence/query/merged-repeats.ts';
 import { searchPerson } from './person-search.ts';
 
 const id = (path: string) => `spiffe://example.org/${path}`;
