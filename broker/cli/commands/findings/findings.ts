@@ -12,6 +12,7 @@ import {
   severityText,
 } from '../../../evidence/document/finding-text.ts';
 import type { Broker } from '../../../evidence/query/cluster-client.ts';
+import { hasAllFindings } from '../../../evidence/query/findings-coverage.ts';
 import { isDenial } from '../../../evidence/shared/denied-request.ts';
 import { severityOf } from '../../../incident/anomaly/severity.ts';
 import type { AnomalyFinding__Output } from '../../../proto/gen/lastmile/v1/AnomalyFinding.ts';
@@ -196,17 +197,13 @@ function coverage(answer: ListFindingsResponse__Output): string[] {
   ];
 }
 
-function isComplete({ problems, otherOrigins }: ListFindingsResponse__Output): boolean {
-  return problems.length === 0 && otherOrigins.length === 0;
-}
-
 function noneText(answer: ListFindingsResponse__Output, what: string): string {
-  if (!isComplete(answer)) return `INCOMPLETE: there may be ${what} that are not listed.\n`;
+  if (!hasAllFindings(answer)) return `INCOMPLETE: there may be ${what} that are not listed.\n`;
   return answer.scoped ? `No ${what} in your scope.\n` : `No ${what}.\n`;
 }
 
 function requireComplete(answer: ListFindingsResponse__Output, text = 'findings may be missing'): void {
-  if (!isComplete(answer)) throw new CliError(EXIT.incomplete, text);
+  if (!hasAllFindings(answer)) throw new CliError(EXIT.incomplete, text);
 }
 
 function wrapped(texts: readonly Text[], indent = ''): string {

@@ -17,6 +17,7 @@ import {
 import { formatTime } from '../../../evidence/document/format.ts';
 import { keyLink, viewLink, workloadLink } from '../../../evidence/document/links.ts';
 import { windowBefore } from '../../../evidence/impact/theft-window.ts';
+import { hasAllFindings } from '../../../evidence/query/findings-coverage.ts';
 import { severityOf } from '../../../incident/anomaly/severity.ts';
 import { WRONG_NETWORK } from '../../../incident/anomaly/signals.ts';
 import { parseFindingId } from '../../../incident/findings/finding-id.ts';
@@ -68,10 +69,11 @@ export async function finding(request: ViewRequest): Promise<Document> {
   const id = request.params.get('id') ?? '';
   const answer = id === '' ? undefined : await request.client.audit('ListFindings', { id });
   const found = answer?.findings[0];
-  if (found === undefined && answer && answer.problems.length + answer.otherOrigins.length > 0)
+  if (found === undefined && answer && !hasAllFindings(answer)) {
     throw new CliError(EXIT.incomplete, `\`${id}\` was not found, but findings may be missing`, {
       advice: 'see the reasons under Findings',
     });
+  }
   if (found === undefined)
     throw new CliError(EXIT.usage, `there is no finding \`${id}\` that your role can see`, {
       advice: 'choose one under Findings',

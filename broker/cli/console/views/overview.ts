@@ -10,6 +10,7 @@ import { formatCount, formatPeriod, formatTime } from '../../../evidence/documen
 import { keyLink, searchLink, workloadLink } from '../../../evidence/document/links.ts';
 import { messageText } from '../../../evidence/document/message.ts';
 import { confirmedFindings } from '../../../evidence/impact/logged-findings.ts';
+import { hasAllFindings } from '../../../evidence/query/findings-coverage.ts';
 import { usedUpLimits, usedUpText } from '../../../evidence/reports/used-up-limits.ts';
 import { someOf } from '../../../evidence/shared/lists.ts';
 import { formatFindingId } from '../../../incident/findings/finding-id.ts';
@@ -115,10 +116,10 @@ async function limitBlocks({ client }: ViewRequest): Promise<{ notices: Block[];
 /** Zero looks good only if the detector is running and its answer is complete. */
 function findingStat(detector: ListFindingsResponse__Output | undefined): Omit<Stat, 'label'> {
   if (detector === undefined) return { value: '–', note: 'not available' };
-  const { findings, state, problems, scoped, otherOrigins } = detector;
+  const { findings, state, scoped } = detector;
   const note = `detection is ${state}`;
   if (findings.length > 0) return { value: findings.length, note, tone: 'bad' };
-  const isClear = state === 'running' && !scoped && problems.length + otherOrigins.length === 0;
+  const isClear = state === 'running' && !scoped && hasAllFindings(detector);
   return { value: state === 'off' ? '–' : 0, note, tone: isClear ? 'good' : undefined };
 }
 
