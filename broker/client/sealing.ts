@@ -17,7 +17,7 @@ import {
   sealEnvelope,
   sealInMemory,
 } from './envelope/envelope.ts';
-import { EnvelopeError } from './envelope/frames.ts';
+import { type Batch, EnvelopeError, flattened } from './envelope/frames.ts';
 import {
   checkedBytes,
   checkedOptions,
@@ -118,7 +118,7 @@ export class EnvelopeCall {
     const source = ByteSource.of(checkedBytes(input.ciphertext, 'ciphertext'));
     const pieces: Buffer[] = [];
     try {
-      for await (const piece of this.#opened(source)) pieces.push(piece);
+      for await (const batch of this.#opened(source)) pieces.push(...batch);
       const plaintext = joinedBytes(pieces);
       openedPlaintexts.add(plaintext);
       return { plaintext, version: this.#version };
@@ -158,7 +158,7 @@ export class EnvelopeCall {
 
   openStream(input: OpenStreamInput): AsyncGenerator<Bytes, void, undefined> {
     const source = streamSource(input.ciphertext, 'ciphertext');
-    return this.#streamed(source, this.#opened(source));
+    return this.#streamed(source, flattened(this.#opened(source)));
   }
 
   async *#streamed(
@@ -187,7 +187,7 @@ export class EnvelopeCall {
     }
   }
 
-  async *#opened(ciphertext: ByteSource): AsyncGenerator<Buffer> {
+  async *#opened(ciphertext: ByteSource): AsyncGenerator<Batch> {
     const { settings } = this.#keys;
     try {
       yield* openCiphertext(ciphertext, this.#associatedData, settings, async (wrapped, bound, holds) => {

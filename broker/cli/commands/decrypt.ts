@@ -67,13 +67,13 @@ async function* decrypted(
   key: string,
   source: ByteSource,
   flags: Flags,
-): AsyncGenerator<Uint8Array> {
+): AsyncGenerator<Uint8Array[]> {
   const fields = authenticatedFields(flags);
   const opened = async (input: DecryptInput): Promise<Uint8Array> =>
     (await callWithApproval(context, flags, (options) => client.decrypt({ ...fields, ...input }, options)))
       .plaintext;
   if (flags.raw) {
-    yield await opened({ key, ...rawFields(await source.read(MAX_CIPHERTEXT_BYTES), flags) });
+    yield [await opened({ key, ...rawFields(await source.read(MAX_CIPHERTEXT_BYTES), flags) })];
     return;
   }
   try {

@@ -88,3 +88,13 @@ it('keeps handling events, such as a signal, while a named pipe is full', async 
   expect(await writeOutput(context, 'pipe', content())).toBe(2 << 20);
   expect(await exit).toEqual([0, null]);
 });
+
+it('fails, and leaves no output file, if only a part of the last write fits', () => {
+  const { context } = linked(0o600);
+  const program = `import { writeOutput } from '${new URL('files.ts', import.meta.url)}';
+    const parts = [Buffer.alloc(1000), Buffer.alloc(1000)];
+    await writeOutput({ cwd: '.' }, 'out', [parts]).catch((error) => console.log(error.cause.code));`;
+  const script = 'ulimit -f 1; exec "$0" --input-type=module -e "$1"';
+  const output = execFileSync('bash', ['-c', script, process.execPath, program], context);
+  expect([String(output), readdirSync(context.cwd)]).toEqual(['EFBIG\n', ['a', 'b']]);
+});

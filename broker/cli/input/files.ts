@@ -1,6 +1,15 @@
 /** Reads and writes the files that commands use, including standard input and output. */
 
-import { type BigIntStats, constants, fstatSync, rmSync, type Stats, statSync, writeFileSync } from 'node:fs';
+import {
+  type BigIntStats,
+  constants,
+  fstatSync,
+  rmSync,
+  type Stats,
+  statSync,
+  writeFileSync,
+  writevSync,
+} from 'node:fs';
 import { chmod, type FileHandle, open, realpath, rename, stat } from 'node:fs/promises';
 import { dirname, resolve } from 'node:path';
 import { decodePem, decodeText, InputFileError } from '../../base/decode.ts';
@@ -146,12 +155,18 @@ async function writeDirectly(context: CliContext, path: string, content: Content
   if (descriptor === 2) return await writeStream(context.stderr, content);
   await using handle = await open(path, descriptor === undefined ? 'w' : 'a');
   // A pipe can stay full for any time, and a synchronous write would keep signals and timers waiting.
-  return await writeEach(content, (piece) => handle.writeFile(piece));
+  return await writeEach(content, (parts) => handle.writeFile(Buffer.concat(parts)));
 }
 
 function writeStream(stream: CliContext['stdout'], content: Content): Promise<number> {
-  // A stream without a descriptor may keep the piece after it has called back.
-  return writeEach(content, (piece) => write(stream, 'fd' in stream ? piece : Buffer.from(piece)));
+  return writeEach(content, (parts) => {
+    // A stream without a descriptor may keep a part after it has called back.
+    if (!('fd' in stream)) return write(stream, Buffer.concat(parts));
+    stream.cork();
+    const writes = parts.map((part) => write(stream, part));
+    stream.uncork();
+    return Promise.all(writes);
+  });
 }
 
 /** Keeps the hard links and attributes of `old`. If renaming would lose one, the complete content is copied into `old` instead. */
@@ -319,14 +334,25 @@ const syncRenameIn = groupCommit(async (directories: readonly string[]) => {
   return results;
 });
 
+/** Bytes, or several parts for one write. */
+type Piece = Uint8Array | readonly Uint8Array[];
+
 /** No writer uses a piece after it has requested the next one. */
-type Content = AsyncIterable<Uint8Array> | Iterable<Uint8Array>;
+type Content = AsyncIterable<Piece> | Iterable<Piece>;
+
+function partsOf(piece: Piece): readonly Uint8Array[] {
+  return piece instanceof Uint8Array ? [piece] : piece;
+}
+
+function lengthOf(parts: readonly Uint8Array[]): number {
+  return parts.reduce((sum, part) => sum + part.length, 0);
+}
 
 /** Frees each frame of an envelope, or of its plaintext, once it is written. */
-export async function* freedOnceWritten(frames: AsyncIterable<Uint8Array>): AsyncGenerator<Uint8Array> {
-  for await (const frame of frames) {
-    yield frame;
-    freeFrame(frame);
+export async function* freedOnceWritten<T extends Piece>(pieces: AsyncIterable<T>): AsyncGenerator<T> {
+  for await (const piece of pieces) {
+    yield piece;
+    for (const part of partsOf(piece)) freeFrame(part);
   }
 }
 
@@ -362,14 +388,22 @@ async function writeAt(file: FileHandle, bytes: Uint8Array, at: number): Promise
 
 /** Only for a regular file. For a frame, a trip to the thread pool costs more than the write. */
 function writeAll(file: FileHandle, content: Content): Promise<number> {
-  return writeEach(content, (piece) => writeFileSync(file.fd, piece));
+  return writeEach(content, (parts) => {
+    const done = writevSync(file.fd, parts);
+    // A full disk first shows as a short write. Only the next write reports the error.
+    if (done < lengthOf(parts)) writeFileSync(file.fd, Buffer.concat(parts).subarray(done));
+  });
 }
 
-async function writeEach(content: Content, writePiece: (piece: Uint8Array) => unknown): Promise<number> {
+async function writeEach(
+  content: Content,
+  writeParts: (parts: readonly Uint8Array[]) => unknown,
+): Promise<number> {
   let written = 0;
   for await (const piece of content) {
-    await writePiece(piece);
-    written += piece.length;
+    const parts = partsOf(piece);
+    await writeParts(parts);
+    written += lengthOf(parts);
   }
   return written;
 }

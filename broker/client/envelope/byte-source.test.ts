@@ -52,9 +52,35 @@ it('yields frames that their consumer may keep', async () => {
   const key = randomBytes(32);
   const plaintext = randomBytes(5 * FRAME_BYTES);
   const sealed = await Array.fromAsync(sealFrames(key, key, new ByteSource(reusing(plaintext, 50_000))));
-  const source = new ByteSource(reusing(Buffer.concat(sealed), 50_000));
+  const source = new ByteSource(reusing(Buffer.concat(sealed.flat()), 50_000));
   const opened = await Array.fromAsync(openFrames(key, key, source));
-  expect(Buffer.concat(opened).equals(plaintext)).toBe(true);
+  expect(Buffer.concat(opened.flat()).equals(plaintext)).toBe(true);
+});
+
+it('yields bounded batches, with every frame before a damaged one and nothing of it', async () => {
+  const key = randomBytes(32);
+  const plaintext = randomBytes(10 * FRAME_BYTES);
+  const sealed = Buffer.concat(
+    (await Array.fromAsync(sealFrames(key, key, ByteSource.of(plaintext)))).flat(),
+  );
+  sealed[Math.floor(0.65 * sealed.length)] ^= 1;
+  const batches = [];
+  const openAll = async () => {
+    for await (const batch of openFrames(key, key, ByteSource.of(sealed))) batches.push(batch);
+  };
+  await expect(openAll()).rejects.toThrow('is damaged at its frame 6');
+  expect(batches.map((batch) => batch.length)).toEqual([4, 2]);
+  expect(Buffer.concat(batches.flat()).equals(plaintext.subarray(0, 6 * FRAME_BYTES))).toBe(true);
+});
+
+it('yields the frames that have arrived without waiting for a full batch', async () => {
+  async function* stalling() {
+    yield Buffer.alloc(2 * FRAME_BYTES + 1);
+    await new Promise(() => undefined);
+  }
+  const key = randomBytes(32);
+  const { value } = await sealFrames(key, key, new ByteSource(stalling())).next();
+  expect(Buffer.concat(value)).toHaveLength(2 * (FRAME_BYTES + 16));
 });
 
 it('frees a frame only if nothing else lies in its memory', () => {

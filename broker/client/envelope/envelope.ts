@@ -3,7 +3,15 @@
 import { createHash, hkdfSync, randomBytes, timingSafeEqual } from 'node:crypto';
 import type { ByteSource } from './byte-source.ts';
 import { isTinkEnvelope, TINK_HINT } from './format-hint.ts';
-import { EnvelopeError, openFrames, sealAllFrames, sealFrames } from './frames.ts';
+import {
+  type Batch,
+  EnvelopeError,
+  flattened,
+  freeFrame,
+  openFrames,
+  sealAllFrames,
+  sealFrames,
+} from './frames.ts';
 import { isGuessLimited } from './guess-limit.ts';
 import type { ReaderSettings, SaltedVersion } from './settings.ts';
 
@@ -117,19 +125,28 @@ export async function rewrappedHeader(
  * @param salt for versions 3 and 4. Pass one only to reproduce a test vector: a repeated salt repeats the nonces.
  * @throws EnvelopeError
  */
-export async function* sealEnvelope(
+export async function* sealBatches(
   { envelopeVersion: version, plaintext: dataKey, wrapped }: EnvelopeKey,
   associatedData: Uint8Array,
   plaintext: ByteSource,
   salt: Uint8Array = randomBytes(SALT_BYTES),
-): AsyncGenerator<Buffer> {
+): AsyncGenerator<Batch> {
   if (salt.length !== SALT_BYTES) throw new EnvelopeError('the salt is not 32 bytes long');
   const { frameKey, commitment } = deriveKeys(version, dataKey, salt, associatedData);
   try {
-    yield headerBytes(version, wrapped, isSalted(version) ? salt : EMPTY, commitment);
+    yield [headerBytes(version, wrapped, isSalted(version) ? salt : EMPTY, commitment)];
     yield* sealFrames(frameKey, sha256(MAGICS[version]), plaintext);
   } finally {
     frameKey.fill(0);
+  }
+}
+
+/** Like `sealBatches`, but joins the parts of each batch. */
+export async function* sealEnvelope(...args: Parameters<typeof sealBatches>): AsyncGenerator<Buffer> {
+  for await (const batch of sealBatches(...args)) {
+    const joined = Buffer.concat(batch);
+    for (const part of batch) freeFrame(part);
+    yield joined;
   }
 }
 
@@ -161,12 +178,12 @@ export function sealInMemory(
  * @param unwrap returns a data key that this function wipes
  * @throws EnvelopeError
  */
-export async function* openEnvelope(
+async function* openBatches(
   header: EnvelopeHeader,
   associatedData: Uint8Array,
   source: ByteSource,
   unwrap: WrappedKeyCall,
-): AsyncGenerator<Buffer> {
+): AsyncGenerator<Batch> {
   const { version, wrapped, salt, bytes } = header;
   const dataKey = await unwrap(wrapped, wrappingAssociatedData(version, associatedData));
   let keys: DerivedKeys;
@@ -185,11 +202,16 @@ export async function* openEnvelope(
   }
 }
 
+/** Like `openBatches`, but yields one frame at a time. */
+export function openEnvelope(...args: Parameters<typeof openBatches>): AsyncGenerator<Buffer> {
+  return flattened(openBatches(...args));
+}
+
 /** What a ciphertext holds: a value, or the data key of an envelope of this version. */
 type Holds = 'value' | EnvelopeVersion;
 
 /**
- * Like `openEnvelope`, but reads the header itself, and also opens a direct ciphertext.
+ * Like `openBatches`, but reads the header itself, and also opens a direct ciphertext.
  * @param decrypt calls the broker
  * @throws EnvelopeError
  */
@@ -198,11 +220,11 @@ export async function* openCiphertext(
   associatedData: Uint8Array,
   settings: ReaderSettings,
   decrypt: (ciphertext: Buffer, associatedData: Uint8Array, holds: Holds) => Promise<Uint8Array>,
-): AsyncGenerator<Buffer> {
+): AsyncGenerator<Batch> {
   const header = await readHeader(source);
   if (header !== undefined) {
     assertAccepted(header, settings);
-    yield* openEnvelope(header, associatedData, source, (_, wrapping) =>
+    yield* openBatches(header, associatedData, source, (_, wrapping) =>
       decrypt(header.wrapped, wrapping, header.version),
     );
     return;
@@ -213,7 +235,7 @@ export async function* openCiphertext(
     throw new EnvelopeError('the input is not an envelope, and is too long for a direct ciphertext');
   }
   const { buffer, byteOffset, byteLength } = await decrypt(ciphertext, associatedData, 'value');
-  yield Buffer.from(buffer, byteOffset, byteLength);
+  yield [Buffer.from(buffer, byteOffset, byteLength)];
 }
 
 interface DerivedKeys {

@@ -6,34 +6,48 @@ import type { ByteSource } from './byte-source.ts';
 export const FRAME_BYTES = 65_536;
 const TAG_BYTES = 16;
 const MAX_FRAMES = 2 ** 32;
+const MAX_BATCH_FRAMES = 4;
 
 /** The envelope is damaged, truncated or unsupported for the operation. */
 export class EnvelopeError extends Error {
   override readonly name: string = 'EnvelopeError';
 }
 
+/** The parts of consecutive frames. One write and one step of each generator serve them all. */
+export type Batch = Buffer[];
+
 /** @param key must never encrypt anything else, because the nonces are counters */
-export function sealFrames(key: Uint8Array, bound: Buffer, plaintext: ByteSource): AsyncGenerator<Buffer> {
-  return mapFrames(plaintext, FRAME_BYTES, (piece, index, isLast) => {
-    const parts = sealFrame(key, bound, piece, index, isLast);
-    const frame = Buffer.concat(parts);
-    for (const part of parts) freeFrame(part);
-    return frame;
-  });
+export function sealFrames(key: Uint8Array, bound: Buffer, plaintext: ByteSource): AsyncGenerator<Batch> {
+  return mapFrames(plaintext, FRAME_BYTES, (piece, index, isLast) =>
+    sealFrame(key, bound, piece, index, isLast),
+  );
 }
 
+/** A batch never waits for more input. The frames before a damaged one are yielded before its error. */
 async function* mapFrames(
   source: ByteSource,
   size: number,
-  convert: (piece: Buffer, index: number, isLast: boolean) => Buffer,
-): AsyncGenerator<Buffer> {
+  convert: (piece: Uint8Array, index: number, isLast: boolean) => Buffer[],
+): AsyncGenerator<Batch> {
+  let index = 0;
   let hasEnded = false;
-  for (let index = 0; !hasEnded; index++) {
-    yield await source.lend(size, (piece, isLast) => {
-      hasEnded = isLast;
-      return convert(piece, index, isLast);
-    });
+  const convertNext = (piece: Uint8Array, isLast: boolean): Buffer[] => {
+    hasEnded = isLast;
+    return convert(piece, index++, isLast);
+  };
+  while (!hasEnded) {
+    const end = index + MAX_BATCH_FRAMES;
+    const batch = await source.lend(size, convertNext);
+    try {
+      while (index < end && source.available > size) batch.push(...(await source.lend(size, convertNext)));
+    } finally {
+      yield batch;
+    }
   }
+}
+
+export async function* flattened(batches: AsyncIterable<Batch>): AsyncGenerator<Buffer> {
+  for await (const batch of batches) yield* batch;
 }
 
 /**
@@ -69,14 +83,20 @@ function sealFrame(
 }
 
 /** @throws EnvelopeError */
-export function openFrames(key: Uint8Array, bound: Buffer, source: ByteSource): AsyncGenerator<Buffer> {
+export function openFrames(key: Uint8Array, bound: Buffer, source: ByteSource): AsyncGenerator<Batch> {
   return mapFrames(source, FRAME_BYTES + TAG_BYTES, (frame, index, isLast) => {
     if (frame.length < TAG_BYTES) throw new EnvelopeError('the file is truncated');
-    return openFrame(key, bound, frame, index, isLast);
+    return [openFrame(key, bound, frame, index, isLast)];
   });
 }
 
-function openFrame(key: Uint8Array, bound: Buffer, frame: Buffer, index: number, isLast: boolean): Buffer {
+function openFrame(
+  key: Uint8Array,
+  bound: Buffer,
+  frame: Uint8Array,
+  index: number,
+  isLast: boolean,
+): Buffer {
   const decipher = createDecipheriv('aes-256-gcm', key, nonce(index, isLast), { authTagLength: TAG_BYTES });
   decipher.setAAD(bound);
   decipher.setAuthTag(frame.subarray(frame.length - TAG_BYTES));

@@ -3,13 +3,16 @@
  * `ByteSource`. Node's streams allocate every chunk, and collecting those costs more than hashing them.
  */
 
-import { closeSync, fstatSync, open, read } from 'node:fs';
+import { closeSync, fstatSync, open, read, readSync } from 'node:fs';
 import { Socket } from 'node:net';
 import type { Readable } from 'node:stream';
 import { promisify } from 'node:util';
 
 const MIN_CHUNK_BYTES = 16 << 10;
-const MAX_CHUNK_BYTES = 1 << 20;
+/** A larger chunk leaves the processor's cache before it is used. */
+const MAX_CHUNK_BYTES = 256 << 10;
+/** The thread pool costs more than a read from a regular file, but it lets signals and timers run. */
+const READS_PER_TURN = 16;
 
 export async function* fileChunks(path: string): AsyncGenerator<Buffer> {
   const fd = await promisify(open)(path, 'r');
@@ -38,8 +41,12 @@ export async function* descriptorChunks(fd: number, start?: number): AsyncGenera
   const status = fstatSync(fd);
   const size = status.isFile() ? Math.max(status.size, MIN_CHUNK_BYTES) : MAX_CHUNK_BYTES;
   const buffer = Buffer.allocUnsafeSlow(Math.min(size, MAX_CHUNK_BYTES));
-  for (let position = start ?? null; ;) {
-    const { bytesRead } = await promisify(read)(fd, buffer, 0, buffer.length, position);
+  let position = start ?? null;
+  for (let count = 0; ; count++) {
+    const isSync = status.isFile() && count % READS_PER_TURN !== 0;
+    const bytesRead = isSync
+      ? readSync(fd, buffer, { position })
+      : (await promisify(read)(fd, buffer, 0, buffer.length, position)).bytesRead;
     if (bytesRead === 0) return;
     if (position !== null) position += bytesRead;
     yield buffer.subarray(0, bytesRead);

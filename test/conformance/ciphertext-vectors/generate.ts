@@ -3,7 +3,7 @@
 import { createCipheriv, hash, randomBytes } from 'node:crypto';
 import { buffer } from 'node:stream/consumers';
 import { sealEnvelope, wrappingAssociatedData } from '../../../broker/client/envelope/envelope.ts';
-import { FRAME_BYTES, sealFrames } from '../../../broker/client/envelope/frames.ts';
+import { FRAME_BYTES, flattened, sealFrames } from '../../../broker/client/envelope/frames.ts';
 import { escrowRequest, joinRecord } from '../../../broker/client/escrow.ts';
 import { AES, LIMITED, Product, RSA, sourceOf, TWIN } from './product.ts';
 import { encodeInput, fromHex, inputOf, type Vector, type VectorKey } from './vectors.ts';
@@ -139,7 +139,7 @@ async function envelopeWriter(product: Product, version: 1 | 2 | 3 | 4, key: str
     const header = headerOf(1, wrapped);
     return join(
       header,
-      await buffer(sealFrames(dataKey, hash('sha256', header, 'buffer'), sourceOf(plaintext))),
+      await buffer(flattened(sealFrames(dataKey, hash('sha256', header, 'buffer'), sourceOf(plaintext)))),
     );
   };
   return { write, dataKey };

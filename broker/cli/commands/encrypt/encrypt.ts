@@ -3,7 +3,7 @@
 import type { Command } from 'commander';
 import { commandName } from '../../../base/command-hint.ts';
 import type { LastmileClient, LogPosition } from '../../../client/client.ts';
-import { sealEnvelope } from '../../../client/envelope/envelope.ts';
+import { sealBatches } from '../../../client/envelope/envelope.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import { optionalVersion } from '../../input/arguments.ts';
 import { generateEnvelopeKey, ignoreTooLong } from '../../input/data-key.ts';
@@ -107,7 +107,7 @@ async function encryptTo(
   );
   try {
     const { envelopeVersion, version, log } = dataKey;
-    const envelope = freedOnceWritten(sealEnvelope(dataKey, input.associatedData, source));
+    const envelope = freedOnceWritten(sealBatches(dataKey, input.associatedData, source));
     const bytes = await writeOutput(context, flags.out, envelope);
     return { format: `lastmile-envelope-v${envelopeVersion}`, version, log, bytes };
   } finally {
