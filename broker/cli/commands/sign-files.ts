@@ -102,7 +102,7 @@ export function addSignFiles(program: Command, context: CliContext): void {
       const listed = given ?? (await hashFiles(context, inputs, signedHashOf(algorithm) ?? 'sha256'));
       const files = given && inputs.length > 0 ? selectFiles(context, given, inputs) : listed;
       const requestId = flags.requestId ?? randomUUID();
-      const justChecked = new Set(files.length === 1 ? files : []);
+      const justChecked = soleFileOf(files);
       const release = {
         context,
         say,
@@ -301,4 +301,9 @@ async function saveProofs(release: Release, files: readonly SignedFile[]): Promi
     signed.result = { ...signed.result, proof: out };
     await say(`${printable(out)}\n`);
   }
+}
+
+/** Only the file of a one-file release is signed straight after its check. */
+function soleFileOf(files: readonly ReleaseFile[]): Set<ReleaseFile> {
+  return new Set(files.length === 1 ? files : []);
 }

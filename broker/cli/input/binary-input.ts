@@ -43,17 +43,16 @@ const LABELLED = [
 function textOf(content: Buffer, name: string, noun: Noun): string | undefined {
   // The header of a ciphertext names its key.
   if (noun === 'ciphertext' && isCiphertextStart(content)) return undefined;
+  if (isSurelyText(content)) return decodeText(content, name);
   // The decoder's error would cost as much as verifying a signature.
-  if (encodingOf(content) === 'utf-8' && !isUtf8(content) && !isSurelyText(content)) return undefined;
+  if (encodingOf(content) === 'utf-8' && !isUtf8(content)) return undefined;
   let text: string;
   try {
     text = decodeText(content, name);
   } catch (error) {
     if (!(error instanceof InputFileError)) throw error;
-    if (isSurelyText(content)) throw error;
     return undefined;
   }
-  if (isSurelyText(content)) return text;
   const sample = text.slice(0, SAMPLE_BYTES);
   if (sample === '' || /[^\P{Cc}\t\n]|\ufffd/u.test(sample)) return undefined;
   // Most pairs of random bytes are a letter in UTF-16, and a few short values are valid UTF-8 by chance.
