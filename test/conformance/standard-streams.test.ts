@@ -21,6 +21,8 @@ const WAYS = {
 const ALLOWED = [
   // It repeats the write until all bytes are written.
   'broker/api/egress/child/queue.ts: a write that may be short',
+  // It writes what a short write left over.
+  'broker/cli/input/files.ts: a write that may be short',
   // It only recognises the name, so that `--out /dev/stdout` goes through the one writer.
   'broker/cli/shared/output-target.ts: descriptor 1',
   // The command's own exit code is passed on.

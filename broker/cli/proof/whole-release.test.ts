@@ -1,3 +1,4 @@
+// @module-tag isolated
 /** The proofs of a release share their checks. No file may pass because of the files before it. */
 
 import { generateKeyPairSync, hash, sign } from 'node:crypto';

@@ -195,7 +195,7 @@ it('counts a shared data key after its rewrap, and destroys its version only if 
   const { encryption } = fixture.keyUse;
   const named = { key: BOX, version: 0, associatedData: new Uint8Array() };
   const made = await encryption.generateDataKey(callerOf(), callFor(), { ...named, length: 0, shared: true });
-  expect(made.shared).toBe(true);
+  expect(made.cacheable).toBe(true);
   await encryption.reEncrypt(callerOf(), callFor(), { ...named, ciphertext: made.wrapped, discard: true });
   const log = await logged.open();
   for (const entry of fixture.log.uses) await log.append(entry);

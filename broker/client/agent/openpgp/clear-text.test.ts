@@ -34,7 +34,7 @@ test('signs and writes the same text wherever the chunks end', () => {
     const { output } = clearSigned(text);
     expect(clearSigned(text, chunkBytes)).toEqual({ output, digest: digestOf(canonicalText(text)) });
   });
-  fc.assert(property, { seed: 1, numRuns: 300 });
+  return fc.assert(property, { seed: 1, numRuns: 300 });
 });
 
 test('clear-signs a text of many blocks, and a line whose blanks span blocks', () => {
