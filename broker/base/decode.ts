@@ -109,6 +109,7 @@ function withoutNul(text: string, name: string): string {
   );
 }
 
-function withLineFeeds(text: string): string {
-  return text.replaceAll(/\r\n?/g, '\n');
+export function withLineFeeds(text: string): string {
+  // A search for one character is many times faster than the pattern.
+  return text.includes('\r') ? text.replaceAll(/\r\n?/g, '\n') : text;
 }

@@ -14,6 +14,8 @@ const ENTRY_LIMITS = { items: MAX_ENTRY_BYTES, depth: 256 };
 /** Like `exceededJsonLimit`, for an audit entry. A receipt is no assurance, because a PIN holder has the log key. */
 export function exceededEntryLimit(text: string): string | undefined {
   if (Buffer.byteLength(text) > MAX_ENTRY_BYTES) return `is longer than ${MAX_ENTRY_BYTES} bytes`;
+  // No text this short has too many items, and none with so few brackets is too deep.
+  if (countOf('{', text) + countOf('[', text) <= ENTRY_LIMITS.depth) return undefined;
   return exceededJsonLimit(text, ENTRY_LIMITS);
 }
 
@@ -45,6 +47,12 @@ export function exceededJsonLimit(text: string, limits: JsonLimits): string | un
     if (items > limits.items) return `has more than ${limits.items} items`;
   }
   return undefined;
+}
+
+function countOf(character: string, text: string): number {
+  let count = 0;
+  for (let at = text.indexOf(character); at >= 0; at = text.indexOf(character, at + 1)) count++;
+  return count;
 }
 
 function endOfString(text: string, start: number): number {

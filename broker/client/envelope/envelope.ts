@@ -1,6 +1,6 @@
 /** Implements envelope encryption for data of any size, as docs/reference/ciphertext-formats.md specifies. */
 
-import { createHash, hkdfSync, randomBytes, timingSafeEqual } from 'node:crypto';
+import { hash, hkdfSync, randomBytes, timingSafeEqual } from 'node:crypto';
 import type { ByteSource } from './byte-source.ts';
 import { isTinkEnvelope, TINK_HINT } from './format-hint.ts';
 import {
@@ -26,7 +26,7 @@ export const MAX_CIPHERTEXT_BYTES = 128 * 1024;
 const EMPTY = Buffer.alloc(0);
 
 const MAGICS = { 1: magicOf(1), 2: magicOf(2), 3: magicOf(3), 4: magicOf(4) };
-const MAGIC_DIGESTS = { 3: sha256(MAGICS[3]), 4: sha256(MAGICS[4]) };
+const MAGIC_DIGESTS = { 2: sha256(MAGICS[2]), 3: sha256(MAGICS[3]), 4: sha256(MAGICS[4]) };
 const LABELS = { 1: labelOf(1), 2: labelOf(2), 4: labelOf(4) };
 
 type EnvelopeVersion = (typeof VERSIONS)[number];
@@ -196,7 +196,7 @@ async function* openBatches(
     if (!timingSafeEqual(keys.commitment, header.commitment)) {
       throw new EnvelopeError('the associated data is wrong, or the header is damaged');
     }
-    yield* openFrames(keys.frameKey, sha256(version === 1 ? bytes : MAGICS[version]), source);
+    yield* openFrames(keys.frameKey, version === 1 ? sha256(bytes) : MAGIC_DIGESTS[version], source);
   } finally {
     keys.frameKey.fill(0);
   }
@@ -300,5 +300,5 @@ function labelOf(version: EnvelopeVersion): Buffer {
 }
 
 function sha256(bytes: Uint8Array): Buffer {
-  return createHash('sha256').update(bytes).digest();
+  return hash('sha256', bytes, 'buffer');
 }

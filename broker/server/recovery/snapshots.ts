@@ -4,7 +4,6 @@ import { createHash, randomBytes } from 'node:crypto';
 import { createReadStream } from 'node:fs';
 import { readdir, rm } from 'node:fs/promises';
 import { join } from 'node:path';
-import { pipeline } from 'node:stream/promises';
 import type { StateSnapshots } from '../../api/control/broker-service.ts';
 import type { Sequencer } from '../../audit/sequencer.ts';
 import { messageOf } from '../../base/unknown.ts';
@@ -39,7 +38,7 @@ function eraseRequestSecret(file: string): void {
 /** Returns the digest in hex. */
 export async function sha256OfFile(file: string): Promise<string> {
   const hash = createHash('sha256');
-  await pipeline(createReadStream(file), hash);
+  for await (const chunk of createReadStream(file, { highWaterMark: 1 << 20 })) hash.update(chunk);
   return hash.digest('hex');
 }
 

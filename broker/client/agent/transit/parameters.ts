@@ -137,6 +137,7 @@ function parseObject(text: string, what: string): JsonObject {
 /** Node skips invalid characters, so compare the round trip. Line breaks are allowed, because base64(1) writes them. */
 function decode(name: string, text: string, encoding: Encoding): Buffer {
   const bytes = Buffer.from(text, encoding);
-  if (bytes.toString(encoding) === text.replace(/[\r\n]/g, '')) return bytes;
+  const canonical = bytes.toString(encoding);
+  if (canonical === text || canonical === text.replace(/[\r\n]/g, '')) return bytes;
   throw new Refusal(`\`${name}\` is not valid ${encoding}`);
 }

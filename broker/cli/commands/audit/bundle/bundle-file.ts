@@ -1,6 +1,6 @@
 /** Reads a bundle file, also one that an editor, a shell or git has re-encoded. */
 
-import { decodeStream, InputFileError } from '../../../../base/decode.ts';
+import { decodeStream, InputFileError, withLineFeeds } from '../../../../base/decode.ts';
 import { CliError, EXIT } from '../../../../common/errors/cli-error.ts';
 
 const MAGIC = 'lastmile-audit-bundle';
@@ -33,7 +33,7 @@ async function* bundleText(chunks: AsyncIterable<Uint8Array>, file: string): Asy
       if (!MAGIC.startsWith(start)) break;
       const rest = isAfterCr ? text.replace(/^\n/, '') : text;
       if (text !== '') isAfterCr = text.endsWith('\r');
-      yield rest.replaceAll(/\r\n?/g, '\n');
+      yield withLineFeeds(rest);
     }
   } catch (cause) {
     if (!(cause instanceof InputFileError)) throw cause;
