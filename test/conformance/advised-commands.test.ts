@@ -12,7 +12,7 @@ const ROOT = fileURLToPath(new URL('../../', import.meta.url));
 
 /** Options of Node and other programs that Lastmile starts. They need not exist on any Lastmile command. */
 const FOREIGN =
-  /^--(permission|allow-[a-z-]+|no-addons|liftoff-only|expose-gc|no-memory-reducer|no-parallel-scavenge|no-allocation-site-pretenuring|no-experimental-sqlite|disable-(sigusr1|warning)|max-semi-space-size|initial-old-space-size|heap-growing-percent|check|cap-add|user|volume)$/;
+  /^--(permission|allow-[a-z-]+|no-addons|liftoff-only|(no-)?expose-gc|no-memory-reducer|no-parallel-scavenge|no-allocation-site-pretenuring|no-experimental-sqlite|disable-(sigusr1|warning)|max-semi-space-size|initial-old-space-size|heap-growing-percent|check|cap-add|user|volume)$/;
 /** Options of docker, kubectl and systemctl, in the files that write their command lines. */
 const OF_PLATFORMS: Readonly<Record<string, RegExp>> = {
   // CSS custom properties.
