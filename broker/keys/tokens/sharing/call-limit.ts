@@ -33,6 +33,9 @@ const IDLE_FACTOR = 4;
 /** A call has only waited if the device worked on another for this many times as long. */
 const WAITED_FACTOR = 4;
 
+/** A queue explains a call that is longer by its occupancy. This allows for tests and for noise. */
+const QUEUE_MARGIN = 3;
+
 /** A change of the limit that is being judged. `before` has the samples from the limit `previous`. */
 interface Experiment {
   readonly since: number;
@@ -222,6 +225,7 @@ export class CallLimit {
   }
 
   #judgeLower({ previous, before }: Experiment, sample: Sample, sessions: number): void {
+    if (isOtherOperation(sample, before)) return;
     const now = sample.endedAt;
     const light = [...this.#round, sample];
     const seen = compare(light, before);
@@ -284,4 +288,10 @@ export class CallLimit {
     this.#lowering.at = now + this.#lowering.pause * ms;
     this.#raising.at = now + (isTight ? MAX_RAISING_PAUSE : this.#raising.pause) * ms;
   }
+}
+
+/** True if a call is so much shorter than its key's `heavy` calls that their queue cannot be the cause. */
+function isOtherOperation(sample: Sample, heavy: readonly Sample[]): boolean {
+  const same = heavy.filter(({ key }) => key === sample.key);
+  return same.length > 0 && QUEUE_MARGIN * sample.ms < typical(same, ({ ms, occupancy }) => ms / occupancy);
 }
