@@ -21,7 +21,7 @@ for module in deploy/clients/go deploy/examples/go deploy/examples/go/sign test/
   vet "$module" ./...
 done
 # Each of these files is a program that builds in the library's module.
-for program in bench/*.go test/counterparts/{library-signer,library-signer/tls,stock-clients}/main.go; do
+for program in bench/*.go bench/features/services/*.go test/counterparts/{library-signer,library-signer/tls,stock-clients}/main.go; do
   vet deploy/clients/go "$PWD/$program"
 done
 exit "$code"

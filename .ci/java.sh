@@ -20,7 +20,7 @@ jvm+=(-cp "$(cat "$classpath")")
 for package in api code file parser tree util; do
   jvm+=("--add-exports=jdk.compiler/com.sun.tools.javac.$package=ALL-UNNAMED")
 done
-mapfile -t files < <(find {deploy/clients,deploy/examples,test/journeys/clients}/java/src -name '*.java')
+mapfile -t files < <(find {deploy/clients,deploy/examples,test/journeys/clients}/java/src bench -name '*.java')
 mode=(--dry-run --set-exit-if-changed)
 if [ "${1:-}" = --write ]; then mode=(--replace); fi
 

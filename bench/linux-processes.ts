@@ -72,6 +72,16 @@ export function cpuMs(pid: number): number {
   return threadsOf(pid).reduce((sum, { micros }) => sum + micros, 0) / 1000;
 }
 
+/** Returns the CPU time of a process, with its ended threads and children, to the nearest 10 ms. */
+export function totalCpuMs(pid: number): number {
+  const line = readFileSync(`/proc/${pid}/stat`, 'utf8');
+  const ticks = line
+    .slice(line.lastIndexOf(')') + 2)
+    .split(' ')
+    .slice(11, 15);
+  return ticks.reduce((sum, each) => sum + 10 * Number(each), 0);
+}
+
 /** Returns the proportional set size (PSS), which divides shared pages among their processes. */
 export function proportionalMib(pid: number): number {
   return mibOf(pid, 'smaps_rollup', 'Pss');

@@ -26,6 +26,7 @@ import { decisionRows } from './decisions.ts';
 import { estateRows } from './estate/rows.ts';
 import { failoverRows } from './failover.ts';
 import { fairnessRows } from './fairness.ts';
+import { FEATURE_NAMES, featureRows } from './features/run.ts';
 import { floodRows } from './flood.ts';
 import { type ByRole, FullPath } from './full-path.ts';
 import { goLibraryRows } from './go-library.ts';
@@ -69,6 +70,7 @@ Builds the source tree and measures the headline rows in under 5 minutes: a netw
   --json FILE   save the numbers as an array of {measure, value, unit}
   --only NAME   only scenarios whose name contains NAME, and the parts \`refusals\`, \`memory\`, \`decisions\`, \`simulate\`, \`failover\`, \`module-swap\`, \`fairness\`, \`overload\`, \`network-hsm\`, \`agent\`, \`sdk\`, \`estate\`, \`slow-token\`, \`two-tokens\`, \`approvals\`, \`proof\`, \`upgrade\`, \`traces\`, \`detection-cost\`, \`handshake\`, \`exchange\`, \`identities\`, \`hardware\`, \`anomaly\`, \`published-keys\`, \`config-reload\`, \`key-review\`, \`policy-diff\`, \`policy-history\`, \`policy-reload\`, \`rotation\` and ${Object.keys(AUDIT_PARTS).join(', ')}; may be repeated
                 \`cluster\` and \`container\` (as root) run only when they are named, after \`bash deploy/bootstrap.sh --all\`; so do \`reconnect\` and \`go-library\`, which need Go
+                \`features\` times each feature through each interface, and needs Go, Java and Python; \`--only features_files\` selects by the start of a measure's name
   --seconds N   duration of each sample, default 1; twice as long in \`network-hsm\`, \`agent\`, \`sdk\`, \`go-library\` and \`estate\`
   --rounds N    samples per scenario, default 3
   --long        run a million operations before measuring memory, and use full-size audit logs
@@ -173,9 +175,22 @@ function progress(text: string): void {
 
 function isWanted(name: string): boolean {
   if (isHeadline) return HEADLINE.includes(name);
-  // `cluster` needs PostgreSQL. `container` needs root and a container engine, and builds for minutes. The others need Go.
-  if (flags.only === undefined) return !['cluster', 'container', 'reconnect', 'go-library'].includes(name);
+  // `cluster` needs PostgreSQL. `container` needs root and a container engine, and builds for minutes. The others need toolchains.
+  if (flags.only === undefined) {
+    return !['cluster', 'container', 'reconnect', 'go-library', 'features'].includes(name);
+  }
+  if (name === 'features') return FEATURE_NAMES.some(isWantedFeature);
   return flags.only.some((wanted) => name.includes(wanted));
+}
+
+function isWantedFeature(name: string): boolean {
+  return flags.only?.some((wanted) => name.startsWith(wanted)) ?? false;
+}
+
+/** `features` runs the agent of the build, also with `--program`. */
+function needsBuild(): boolean {
+  if (isWanted('features')) return true;
+  return program === undefined && (isHeadline || flags.only?.includes('estate') === true);
 }
 
 function positive(text: string, flag: string): number {
@@ -199,6 +214,7 @@ async function main(): Promise<void> {
     'sdk',
     'go-library',
     'estate',
+    'features',
     ...Object.keys(STANDALONE_PARTS),
   ].filter(isWanted);
   if (scenarios.length + others.length === 0)
@@ -212,11 +228,11 @@ async function main(): Promise<void> {
   if (isDiagnostic) return await runDiagnostics(scenarios, seconds, rounds);
 
   await using resources = new AsyncDisposableStack();
-  if ((isHeadline || flags.only?.includes('estate')) && program === undefined) {
+  if (needsBuild()) {
     // The memory and start targets apply to a build. From source, each process also loads and runs the type stripper.
     progress('building');
     resources.defer(await buildInCache());
-    program = join(process.env['RUN_CACHE']!, 'build/broker/main.js');
+    program ??= join(String(process.env['RUN_CACHE']), 'build/broker/main.js');
   }
   const parts = await openParts(scenarios, others, resources);
   const samples = await takeRounds(parts, scenarios, seconds, rounds);
@@ -238,6 +254,8 @@ async function main(): Promise<void> {
     // An encryption takes 40 ms, so longer samples reduce the error from operations that finish late.
     'network-hsm': (signal) => networkHsmRows({ signal, program, seconds: 2 * seconds, rounds }),
     estate: (signal) => estateRows({ signal, program, seconds: 2 * seconds, rounds }),
+    features: (signal) =>
+      featureRows({ signal, program: String(program), rounds, isWanted: isWantedFeature }),
     sdk: (signal) => sdkRows({ signal, program, seconds: 2 * seconds, rounds }),
     'go-library': (signal) => goLibraryRows({ signal, program, seconds: 2 * seconds, rounds }),
     agent: (signal) => agentRows({ signal, program, seconds: 2 * seconds, rounds }),

@@ -59,7 +59,7 @@ export class Driver {
   readonly #waiting = new Map<number, (response: Fields) => void>();
   #lastId = 0;
 
-  constructor({ command: [program, ...args], cwd, env }: DriverCommand) {
+  constructor({ command: [program = '', ...args], cwd, env }: DriverCommand) {
     this.#child = spawn(program, args, { cwd, env: { ...process.env, ...env } });
     this.#closed = once(this.#child, 'close');
     this.#child.stderr.on('data', (text) => {
@@ -67,7 +67,9 @@ export class Driver {
     });
     createInterface(this.#child.stdout).on('line', (line) => {
       const { id, ...response } = JSON.parse(line);
-      this.#waiting.get(id)(response);
+      const answer = this.#waiting.get(id);
+      if (answer === undefined) throw new Error(`the driver answered the unknown request ${id}`);
+      answer(response);
       this.#waiting.delete(id);
     });
   }

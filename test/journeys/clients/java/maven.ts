@@ -26,7 +26,7 @@ export function copyProject(source: string, project: string): void {
 export async function packageWith(release: string, project: string): Promise<void> {
   await maven(project, 'package');
   const jarIn = (directory: string): Buffer => {
-    const [name] = readdirSync(directory).filter((file) => /^lastmile-client-.*\.jar$/.test(file));
+    const [name = ''] = readdirSync(directory).filter((file) => /^lastmile-client-.*\.jar$/.test(file));
     return readFileSync(join(directory, name));
   };
   if (!jarIn(release).equals(jarIn(join(project, 'target/lib')))) {
