@@ -80,7 +80,7 @@ export const FEATURES: Readonly<Record<string, Feature>> = {
       'incident freeze containment conclusions key-compromise runbooks stolen-files stolen-data-keys',
     ),
   },
-  console: { sources: ['broker/cli/console/', ...commands('console')], topics: ['console'] },
+  console: { sources: ['broker/console/', ...commands('console')], topics: ['console'] },
   'state and clusters': {
     sources: ['broker/state/', 'broker/server/cluster/', ...commands('cluster/')],
     topics: words('cluster old-instances older-state zones simulator'),

@@ -13,8 +13,8 @@ import { type EntrySource, SearchIndex } from '../../broker/audit/query/index/se
 import type { LogQueries } from '../../broker/audit/query/queries.ts';
 import { LogIndex } from '../../broker/audit/reader/log-index.ts';
 import { TILE_WIDTH } from '../../broker/audit/tlog/tile.ts';
-import { overview } from '../../broker/cli/console/views/overview.ts';
 import { LastmileError } from '../../broker/client/transport/errors.ts';
+import { overview } from '../../broker/console/views/overview.ts';
 import { gatherPeriod, usesOverTime } from '../../broker/evidence/reports/periodic/periodic.ts';
 import { formatEntry } from '../../test/fakes/audit/entry-text.ts';
 import { median } from '../statistics.ts';

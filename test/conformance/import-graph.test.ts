@@ -146,7 +146,7 @@ describe('the import check', () => {
     ['broker/server/serve.ts', 'broker/evidence/reports/incident.ts'],
     ['broker/cli/commands/serve.ts', 'broker/main.ts'],
     ['broker/main.ts', 'hsm-adapters/pkcs11/cryptoki/cryptoki.ts'],
-    ['broker/cli/console/routes.ts', 'broker/cli/commands/audit/find.ts'],
+    ['broker/console/routes.ts', 'broker/cli/commands/audit/find.ts'],
     ['broker/cli/shared/output.ts', 'broker/cli/commands/sign.ts'],
     ['broker/unheard-of/file.ts', 'node:fs'],
     ['broker/cli/commands/status/status.ts', 'left-pad'],

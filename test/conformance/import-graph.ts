@@ -15,6 +15,7 @@ const LAYERS = [
   ['api'],
   ['server'],
   ['evidence'],
+  ['console'],
   ['cli'],
   ['main.ts'],
 ];
@@ -151,7 +152,8 @@ const IMPORTERS: Record<string, string[]> = {
   'broker/common/config/security-rules.ts': [...CONFIG_SCHEMA, 'broker/common/config/setting.ts'],
   'broker/server/config/schema.ts': ['broker/server/config/'],
   'broker/server/config/setting-tree.ts': ['broker/server/config/'],
-  // The console, the printing of reports and the shared code stand beside the commands.
+  'broker/console/': ['broker/cli/commands/console.ts'],
+  // The printing of reports and the shared code stand beside the commands.
   'broker/cli/commands/': ['broker/cli/command-list.ts'],
   // Only key use handles an approval's uses itself. Every other change goes through `withApproval`.
   'broker/approvals/request/approval-requirement.ts': ['broker/approvals/', 'broker/keyuse/'],
@@ -198,9 +200,9 @@ const IMPORTERS: Record<string, string[]> = {
     'broker/cli/commands/keys/unused/usage.ts',
     'broker/evidence/query/merged-repeats.ts',
     // These build filters and labels from the reasons.
-    'broker/cli/console/views/finding-links.ts',
-    'broker/cli/console/views/parts.ts',
-    'broker/cli/console/views/workload.ts',
+    'broker/console/views/finding-links.ts',
+    'broker/console/views/parts.ts',
+    'broker/console/views/workload.ts',
     'broker/evidence/document/activity.ts',
     'broker/evidence/reports/dossier/collect.ts',
     'broker/evidence/reports/periodic/periodic.ts',

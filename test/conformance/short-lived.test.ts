@@ -15,7 +15,13 @@ const ASSIGNED_FUNCTION =
   /(?<!: \w*)(?:\.#?\w+|\w\[[^\]]+\]) (?:\?\?|\|\||&&)?=\s+(?:async )?(?:function\b|(?:<.*>)?\([^()]*\)(?:: [^=;]+)? =>)/;
 
 /** Folders outside the request path. */
-const ASIDE = ['broker/cli/', 'broker/evidence/', 'broker/api/approver-pages/', 'broker/server/wiring/'];
+const ASIDE = [
+  'broker/cli/',
+  'broker/console/',
+  'broker/evidence/',
+  'broker/api/approver-pages/',
+  'broker/server/wiring/',
+];
 
 /** These files create such functions once per process, token, policy or stream, or a few times a second. */
 const SELDOM = [

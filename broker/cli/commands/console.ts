@@ -3,11 +3,12 @@
 import { type Command, InvalidArgumentError } from 'commander';
 import type { CommandOptions } from '../../base/command-hint.ts';
 import { CliError, EXIT } from '../../common/errors/cli-error.ts';
-import type { Backend } from '../console/page.ts';
+import type { Backend } from '../../console/page.ts';
 import { clientOf, withHistory } from '../investigation/query/open-history.ts';
 import { commandsOf } from '../runner/runner.ts';
 import { type ConnectionFlags, withConnection } from '../shared/connection.ts';
 import type { CliContext } from '../shared/context.ts';
+import { failureReportOf } from '../shared/failure.ts';
 import type { FlagsOf } from '../shared/options.ts';
 import { write } from '../shared/output.ts';
 
@@ -36,13 +37,14 @@ async function serveUntilStopped<T>(
   announce: (address: string) => Promise<T>,
   command: Command,
 ): Promise<T> {
-  const { serveConsole } = await import('../console/server.ts');
+  const { serveConsole } = await import('../../console/server.ts');
   const { onProgress: _onProgress, onResponse: _onResponse, ...quiet } = context;
   const backend: Backend = {
     withClient: (use, onCaveat) =>
       withHistory({ ...quiet, onCaveat, onStaleness: onCaveat }, flags, undefined, (opened) =>
         use(clientOf(opened), opened.history),
       ),
+    failureOf: failureReportOf,
     commandOptions: commandOptions(command),
   };
   // Reports a wrong profile now. Every other failure is shown on the page, where a reload can clear it.

@@ -3,8 +3,9 @@
 import type { Command } from 'commander';
 import { decodeText } from '../../base/decode.ts';
 import { CliError, EXIT } from '../../common/errors/cli-error.ts';
+import { inputName } from '../../common/text/input-name.ts';
 import { seconds } from '../input/arguments.ts';
-import { inputName, openInput, readAtMost } from '../input/files.ts';
+import { openInput, readAtMost } from '../input/files.ts';
 import { ALGORITHM, KEY_VERSION, selectedKey } from '../input/key-options.ts';
 import { callWithApproval, KEY_USE_OPTIONS } from '../input/request-options.ts';
 import { WORKLOAD } from '../runner/connections.ts';

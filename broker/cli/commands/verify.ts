@@ -7,7 +7,7 @@ import { collect, positiveInteger } from '../input/arguments.ts';
 import { CONTEXT_OPTIONS } from '../input/context-options.ts';
 import { openInput } from '../input/files.ts';
 import { ALGORITHM } from '../input/key-options.ts';
-import { readSignature } from '../proof/sidecars.ts';
+import { readSignature } from '../proof/signature-form.ts';
 import { verifyOnline } from '../proof/verify-online.ts';
 import { ANSWER } from '../runner/answer.ts';
 import { onDemand, WORKLOAD } from '../runner/connections.ts';

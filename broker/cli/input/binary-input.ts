@@ -5,8 +5,9 @@ import { decodeText, encodingOf, InputFileError } from '../../base/decode.ts';
 import { ByteSource } from '../../client/envelope/byte-source.ts';
 import { CliError, EXIT } from '../../common/errors/cli-error.ts';
 import { fromHexOrBase64, isSurelyText } from '../../common/text/encoded-bytes.ts';
+import { inputName } from '../../common/text/input-name.ts';
 import type { CliContext } from '../shared/context.ts';
-import { inputName, openInput, readFileBytes } from './files.ts';
+import { openInput, readFileBytes } from './files.ts';
 
 type Noun = 'signature' | 'MAC' | 'digest' | 'ciphertext' | 'wrapped key';
 

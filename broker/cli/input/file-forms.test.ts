@@ -18,7 +18,7 @@ import { createTestPki } from '../../../test/fakes/pki.ts';
 import { FileStorage } from '../../audit/write/file-storage.ts';
 import { readManifest } from '../../server/backup/manifest.ts';
 import { certificatesIn } from '../commands/audit/review/certificate-files.ts';
-import { readSearchItems } from '../investigation/find/search-items.ts';
+import { readSearchItems } from '../investigation/find/search-options.ts';
 import { writeOutput } from './files.ts';
 import { readVerifierKeys } from './verifier-key.ts';
 import { readTrustOptions } from './witness-policy.ts';

@@ -21,6 +21,7 @@ import { shareIfNeeded } from '../../common/fs/broker-files.ts';
 import { groupCommit } from '../../common/fs/group-commit.ts';
 import { syncDirectory } from '../../common/fs/replace-file.ts';
 import { UnfinishedFiles, uninterrupted } from '../../common/fs/unfinished-files.ts';
+import { inputName } from '../../common/text/input-name.ts';
 import { readBytes, readBytesSync } from '../../common/text/read-file.ts';
 import type { CliContext } from '../shared/context.ts';
 import { printable, write } from '../shared/output.ts';
@@ -78,10 +79,6 @@ export async function readPemArgument(context: CliContext, file: string, maxByte
 export function readInput(context: CliContext, file: string | undefined, maxBytes: number): Promise<Buffer> {
   if (file !== undefined && file !== '-') return readFileBytes(context, file, maxBytes);
   return readAtMost(openInput(context, file), maxBytes, `standard input is larger than ${maxBytes} bytes`);
-}
-
-export function inputName(file: string | undefined): string {
-  return file === undefined || file === '-' ? 'standard input' : file;
 }
 
 export async function readTextInput(context: CliContext, file: string, maxBytes: number): Promise<string> {

@@ -6,9 +6,10 @@ import { dirname, isAbsolute, join, relative, resolve } from 'node:path';
 import { ManifestError, parseManifest } from '../../approvals/request/manifest.ts';
 import { decodeText } from '../../base/decode.ts';
 import { CliError, EXIT } from '../../common/errors/cli-error.ts';
+import { inputName } from '../../common/text/input-name.ts';
 import type { CliContext } from '../shared/context.ts';
 import { type ListedFile, parseChecksumList } from './checksum-list.ts';
-import { inputName, readInput } from './files.ts';
+import { readInput } from './files.ts';
 import { openRegularFile } from './regular-file.ts';
 
 export interface ReleaseFile extends ListedFile {

@@ -1,5 +1,6 @@
 import { expect, it } from 'vitest';
-import { parseTime, timeOrAgo } from './time.ts';
+import { parseTime } from '../../common/parse-time.ts';
+import { timeOrAgo } from './time.ts';
 
 it.each([
   '2026-12-01',

@@ -2,11 +2,17 @@
 
 import { approvalDocument, approvalId, describeRequester } from '../../approvals/request/approval-request.ts';
 import { CliError, EXIT } from '../../common/errors/cli-error.ts';
+import {
+  isPassed,
+  isRefused,
+  type Passed,
+  type Refused,
+  type Verdict,
+} from '../../evidence/proof/file-verdict.ts';
 import type { ApprovedFile } from '../../evidence/proof/gate.ts';
 import { publicKeySha256 } from '../../evidence/proof/trust-file.ts';
 import type { Answer } from '../runner/answer.ts';
 import { fields, printable } from '../shared/output.ts';
-import { isPassed, isRefused, type Passed, type Refused, type Verdict } from './gate-files.ts';
 
 type Result = ReturnType<typeof resultOf>;
 type Fields = Parameters<typeof fields>[0];

@@ -3,37 +3,22 @@
 import { realpath } from 'node:fs/promises';
 import { resolve } from 'node:path';
 import { CliError, EXIT } from '../../common/errors/cli-error.ts';
-import { type ApprovedFile, checkRelease, GateRefusal, type Release } from '../../evidence/proof/gate.ts';
+import { judgeFile, type Verdict } from '../../evidence/proof/file-verdict.ts';
+import type { Release } from '../../evidence/proof/gate.ts';
+import { type GatePaths, type Sidecars, sidecarsOf } from '../../evidence/proof/sidecars.ts';
 import type { Trust } from '../../evidence/proof/trust-file.ts';
 import { cannotRead, requireRegularFile } from '../input/files.ts';
 import { openRegularFile } from '../input/regular-file.ts';
 import type { CliContext } from '../shared/context.ts';
 import type { ProofReader } from './proof-reader.ts';
-import { dropSidecars, readSignature, type Sidecars, sidecarsOf } from './sidecars.ts';
+import { readSignature } from './signature-form.ts';
 
-export interface Gate {
+export interface Gate extends GatePaths {
   readonly context: CliContext;
   readonly trust: Trust;
-  readonly trustFile: string;
   readonly claims: Release['claims'];
-  readonly proofDir: string | undefined;
   readonly proofs: ProofReader;
 }
-
-export interface Passed {
-  readonly name: string;
-  readonly approved: ApprovedFile;
-}
-
-export interface Refused {
-  readonly name: string;
-  readonly problem: string;
-}
-
-export type Verdict = Passed | Refused;
-
-export const isPassed = (verdict: Verdict): verdict is Passed => 'approved' in verdict;
-export const isRefused = (verdict: Verdict): verdict is Refused => 'problem' in verdict;
 
 /** @throws CliError with exit code 2 if an input is unreadable */
 export async function checkContent(
@@ -44,12 +29,7 @@ export async function checkContent(
 ): Promise<Verdict> {
   const signature = await readSignature(context, sidecars.signature);
   const proof = await proofs.read(context, sidecars.proof);
-  try {
-    return { name, approved: await checkRelease({ file, signature, proof, claims }, trust) };
-  } catch (error) {
-    if (error instanceof GateRefusal) return { name, problem: error.message };
-    throw error;
-  }
+  return await judgeFile(name, { file, signature, proof, claims }, trust);
 }
 
 /** Checks the files in turn, because each proof holds the whole checksum list. */
@@ -67,17 +47,6 @@ export async function checkFiles(gate: Gate, names: readonly string[]): Promise<
     }
   }
   return verdicts;
-}
-
-/** Returns the absolute paths of a file's signature and proof. */
-export function sidecarPaths({ context, proofDir }: Gate, name: string): string[] {
-  const { signature, proof } = sidecarsOf(name, proofDir);
-  return [signature, proof].map((path) => resolve(context.cwd, path));
-}
-
-/** Drops the signatures and proofs that the check of another file reads. */
-export function withoutSidecars(gate: Gate, names: readonly string[]): string[] {
-  return dropSidecars(gate.context.cwd, names, (name) => sidecarPaths(gate, name));
 }
 
 /** @throws CliError with exit code 2 if two names lead to one file, or one leads to none */

@@ -3,15 +3,10 @@
 import { lstat, readdir } from 'node:fs/promises';
 import { join, relative, resolve } from 'node:path';
 import { isUtf8Name, leavesDirectory } from '../../evidence/proof/listed-names.ts';
+import type { FoundRelease } from '../../evidence/proof/whole-release.ts';
 import { cannotRead } from '../input/files.ts';
 import type { CliContext } from '../shared/context.ts';
-import { type Refused, realPathOf } from './gate-files.ts';
-
-interface Found {
-  /** The regular files, each as `join(directory, its path below the directory)`. */
-  readonly files: string[];
-  readonly refused: Refused[];
-}
+import { realPathOf } from './gate-files.ts';
 
 const IRREGULAR = 'it is a symbolic link or a special file';
 
@@ -20,8 +15,8 @@ export async function findRelease(
   context: CliContext,
   directory: string,
   named: readonly string[],
-): Promise<Found> {
-  const found: Found = { files: [], refused: [] };
+): Promise<FoundRelease> {
+  const found: FoundRelease = { files: [], refused: [] };
   if (named.length === 0) await walk(context, directory, found);
   for (const name of named) {
     const path = relative(resolve(context.cwd, directory), resolve(context.cwd, name));
@@ -33,7 +28,7 @@ export async function findRelease(
   return found;
 }
 
-async function walk(context: CliContext, directory: string, found: Found): Promise<void> {
+async function walk(context: CliContext, directory: string, found: FoundRelease): Promise<void> {
   const entries = await readdir(resolve(context.cwd, directory), { withFileTypes: true }).catch(
     (cause: unknown) => {
       throw cannotRead(directory, cause);

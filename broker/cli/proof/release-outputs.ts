@@ -2,12 +2,12 @@
 
 import { resolve } from 'node:path';
 import { CliError, EXIT } from '../../common/errors/cli-error.ts';
+import { dropSidecars, sidecarsOf } from '../../evidence/proof/sidecars.ts';
 import { checkDerivedOutput, type DerivedOutput } from '../input/derived-output.ts';
 import type { ReleaseFile } from '../input/release-files.ts';
 import type { CliContext } from '../shared/context.ts';
 import { targetId } from '../shared/output-target.ts';
 import { PROOF_FORM } from './proof-reader.ts';
-import { dropSidecars, sidecarsOf } from './sidecars.ts';
 import { SIGNATURE_FORM } from './signature-form.ts';
 
 interface OutputFlags {

@@ -1,9 +1,13 @@
-/** Tells a signature file that Lastmile may have written from those of other tools, by its form alone. */
+/** Reads signature files, and tells one that Lastmile may have written from those of other tools by its form alone. */
 
 import { isUtf8 } from 'node:buffer';
 import { ecdsaFromDer } from '../../keys/algorithms.ts';
+import { readBinaryFile } from '../input/binary-input.ts';
 import type { OutputForm } from '../input/derived-output.ts';
-import { MAX_SIGNATURE_BYTES } from './sidecars.ts';
+import type { CliContext } from '../shared/context.ts';
+
+/** The broker's limit. An ML-DSA-87 signature has 4627 bytes. */
+export const MAX_SIGNATURE_BYTES = 5120;
 
 /** Ed25519 and ECDSA as r‖s, then RSA, then ML-DSA. */
 const RAW_LENGTHS = [64, 96, 132, 256, 384, 512, 2420, 3309, 4627];
@@ -44,4 +48,8 @@ function isOpenPgp(bytes: Buffer): boolean {
   if (tag === 0x89) return bytes.readUInt16BE(1) === bytes.length - 3 && isVersion(3);
   if (tag === 0x88 || tag === 0xc2) return bytes.readUInt8(1) === bytes.length - 2 && isVersion(2);
   return false;
+}
+
+export function readSignature(context: CliContext, file: string): Promise<Buffer> {
+  return readBinaryFile(context, file, 'signature', MAX_SIGNATURE_BYTES);
 }

@@ -2,16 +2,19 @@
 
 import type { Command } from 'commander';
 import { CliError, EXIT } from '../../common/errors/cli-error.ts';
+import { inputName } from '../../common/text/input-name.ts';
 import { formatDigest, parseGivenDigest } from '../../evidence/proof/given-digest.ts';
-import { inputName, openInput, requireRegularFile } from '../input/files.ts';
+import { type Sidecars, sidecarsOf, withoutSidecars } from '../../evidence/proof/sidecars.ts';
+import { checkWholeRelease } from '../../evidence/proof/whole-release.ts';
+import { openInput, requireRegularFile } from '../input/files.ts';
 import type { Answer } from '../runner/answer.ts';
 import type { CliContext } from '../shared/context.ts';
 import { rejectUnusedOptions } from '../shared/unused-options.ts';
 import { answerForMany, answerForOne } from './gate-answer.ts';
-import { checkContent, checkFiles, type Gate, requireDistinct, withoutSidecars } from './gate-files.ts';
+import { checkContent, checkFiles, type Gate, requireDistinct } from './gate-files.ts';
 import { ProofReader } from './proof-reader.ts';
 import { readTrust } from './read-trust.ts';
-import { type Sidecars, sidecarsOf } from './sidecars.ts';
+import { findRelease } from './release-directory.ts';
 
 interface GateInput {
   readonly key: string;
@@ -45,8 +48,8 @@ export async function verifyOffline(
   const files = withoutSidecars(gate, input.files);
   const sidecars = [...new Set(input.files).difference(new Set(files))];
   if (directory === undefined) return answerForMany(input.key, await checkFiles(gate, files), sidecars);
-  const { checkWholeRelease } = await import('./whole-release.ts');
-  const verdicts = await checkWholeRelease(gate, directory, input.files);
+  const found = await findRelease(context, directory, input.files);
+  const verdicts = await checkWholeRelease(gate, directory, found, (names) => checkFiles(gate, names));
   return answerForMany(input.key, verdicts, sidecars, directory);
 }
 
@@ -98,7 +101,7 @@ async function openGate(
       `\`${trustFile}\` is the trust file of \`${trust.key}\`, not of \`${key}\``,
     );
   }
-  return { context, trust, trustFile, claims, proofDir, proofs: new ProofReader() };
+  return { context, cwd: context.cwd, trust, trustFile, claims, proofDir, proofs: new ProofReader() };
 }
 
 function parseClaim(text: string): [string, string] {

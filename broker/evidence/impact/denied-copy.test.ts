@@ -5,8 +5,8 @@ import { describe, expect, it } from 'vitest';
 import { draftOf } from '../../../test/fakes/audit/audit-log-fixture.ts';
 import { spread } from '../../../test/fakes/audit/spread-history.ts';
 import { mergedLog } from '../../audit/query/multi-log.ts';
-import { headline } from '../../cli/console/views/headline.ts';
 import { periodicScreen } from '../../cli/reports/periodic/periodic-screen.ts';
+import { headline } from '../../console/views/headline.ts';
 import { plainText } from '../document/builders.ts';
 import { gatherPeriod } from '../reports/periodic/periodic.ts';
 

@@ -4,7 +4,7 @@ import { hash } from 'node:crypto';
 import { expect, it, onTestFinished } from 'vitest';
 import { AuditLogFixture, draftOf } from '../../../test/fakes/audit/audit-log-fixture.ts';
 import { mergedLog } from '../../audit/query/multi-log.ts';
-import { impact as impactView } from '../../cli/console/views/impact.ts';
+import { impact as impactView } from '../../console/views/impact.ts';
 import { plainText } from '../../evidence/document/builders.ts';
 import { renderMarkdown } from '../../evidence/document/markdown.ts';
 import { conclusionOf } from '../../evidence/impact/conclusion.ts';

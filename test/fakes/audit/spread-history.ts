@@ -2,10 +2,10 @@
 
 import type { EntryDraft } from '../../../broker/audit/entry/entry.ts';
 import { mergedLog, type NamedLog } from '../../../broker/audit/query/multi-log.ts';
-import { impact } from '../../../broker/cli/console/views/impact.ts';
-import { periodOf } from '../../../broker/cli/console/views/period.ts';
-import type { ViewRequest } from '../../../broker/cli/console/views/view.ts';
 import { reportText } from '../../../broker/cli/investigation/impact/report-text.ts';
+import { impact } from '../../../broker/console/views/impact.ts';
+import { periodOf } from '../../../broker/console/views/period.ts';
+import type { ViewRequest } from '../../../broker/console/views/view.ts';
 import { plainText } from '../../../broker/evidence/document/builders.ts';
 import { renderMarkdown } from '../../../broker/evidence/document/markdown.ts';
 import { conclusionOf } from '../../../broker/evidence/impact/conclusion.ts';

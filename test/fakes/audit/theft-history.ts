@@ -3,9 +3,9 @@
 import { hash } from 'node:crypto';
 import type { EntryDraft } from '../../../broker/audit/entry/entry.ts';
 import { mergedLog, type NamedLog } from '../../../broker/audit/query/multi-log.ts';
-import { ROUTES } from '../../../broker/cli/console/routes.ts';
-import { periodOf } from '../../../broker/cli/console/views/period.ts';
 import { LastmileError } from '../../../broker/client/transport/errors.ts';
+import { ROUTES } from '../../../broker/console/routes.ts';
+import { periodOf } from '../../../broker/console/views/period.ts';
 import { AuditLogFixture, draftOf } from './audit-log-fixture.ts';
 import { manifestWith } from './spread-history.ts';
 

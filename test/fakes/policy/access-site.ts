@@ -1,9 +1,9 @@
 /** A broker's policies, freezes and limits with a real audit log, for the console's views of access. */
 
 import { onTestFinished } from 'vitest';
-import { ROUTES } from '../../../broker/cli/console/routes.ts';
-import { periodOf } from '../../../broker/cli/console/views/period.ts';
 import { LastmileError } from '../../../broker/client/transport/errors.ts';
+import { ROUTES } from '../../../broker/console/routes.ts';
+import { periodOf } from '../../../broker/console/views/period.ts';
 import { plainText } from '../../../broker/evidence/document/builders.ts';
 import { renderMarkdown } from '../../../broker/evidence/document/markdown.ts';
 import { policyHash } from '../../../broker/server/policy/history.ts';

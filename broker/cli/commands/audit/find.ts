@@ -19,7 +19,7 @@ import { timeOrAgo } from '../../input/time.ts';
 import { findingSummary, findingsSummary } from '../../investigation/find/findings-summary.ts';
 import { findingRows, findingText } from '../../investigation/find/findings-text.ts';
 import { readsCsv, readsText } from '../../investigation/find/reads-text.ts';
-import { readSearchItems } from '../../investigation/find/search-items.ts';
+import { readSearchItems } from '../../investigation/find/search-options.ts';
 import { FORMAT } from '../../investigation/query/entry-records.ts';
 import { FILTER_OPTIONS, filterFromOptions } from '../../investigation/query/filter-options.ts';
 import {

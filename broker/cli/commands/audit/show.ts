@@ -13,13 +13,13 @@ import { describeQuorumResult, type QuorumResult } from '../../../audit/tlog/wit
 import { lastmile } from '../../../base/command-hint.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import { emergencyText } from '../../../evidence/query/emergency.ts';
+import type { Entry } from '../../../evidence/query/entry-outcome.ts';
 import { checkReceipt, checkReceiptWitnesses } from '../../../evidence/shared/check-receipt.ts';
 import type { LoggedEntry__Output } from '../../../proto/gen/lastmile/v1/LoggedEntry.ts';
 import { count } from '../../input/arguments.ts';
 import { readFileBytes, writeOutput } from '../../input/files.ts';
 import { reportedVerifierKeys, verifierKeyOptions } from '../../input/verifier-key.ts';
 import { readTrustOptions, WITNESS_POLICY } from '../../input/witness-policy.ts';
-import type { Entry } from '../../investigation/query/entry-table.ts';
 import { CONTROL } from '../../runner/connections.ts';
 import { commandsOf } from '../../runner/runner.ts';
 import type { CliContext } from '../../shared/context.ts';

@@ -6,10 +6,6 @@ import type { DecryptInput } from '../../../client/client.ts';
 import { ByteSource } from '../../../client/envelope/byte-source.ts';
 import { assertAccepted, readHeader, rewrappedHeader } from '../../../client/envelope/envelope.ts';
 import { EnvelopeError } from '../../../client/envelope/frames.ts';
-import { splitLines } from '../../../common/text/read-lines.ts';
-import { parseCiphertext, TAG_BYTES } from '../../../keys/ciphertext.ts';
-import { nonEmptyContext } from '../../../proto/context-limits.ts';
-import { authenticatedFields, rawFields } from '../../input/encryption-options.ts';
 import {
   type Column,
   decodeColumn,
@@ -17,18 +13,21 @@ import {
   type InputEncoding,
   looksLikeHex,
   type OutputEncoding,
-} from '../../input/records/record-encodings.ts';
+} from '../../../common/records/record-encodings.ts';
 import {
   contextOfRow,
   ESCAPED_TWICE,
-  formatRow,
   invalidRecord,
   type ReadRow,
   type Row,
   rowsIn,
-} from '../../input/records/record-lines.ts';
+} from '../../../common/records/record-lines.ts';
+import { splitLines } from '../../../common/text/read-lines.ts';
+import { parseCiphertext, TAG_BYTES } from '../../../keys/ciphertext.ts';
+import { nonEmptyContext } from '../../../proto/context-limits.ts';
+import { authenticatedFields, rawFields } from '../../input/encryption-options.ts';
 import { failureReportOf, formatReport } from '../../shared/failure.ts';
-import { write } from '../../shared/output.ts';
+import { printableJson, write } from '../../shared/output.ts';
 import { NewDataKey } from './new-data-key.ts';
 import { type ReEncryptFlags, reEncryptItem } from './re-encrypt-context.ts';
 import type { ReEncryptRun, StoredInput } from './re-encrypt-run.ts';
@@ -208,4 +207,9 @@ function isRejection(reason: string | undefined): boolean {
 function isHexReadAsBase64({ ciphertext, iv, tag }: Row, flags: RecordFlags): boolean {
   if (flags.inputEncoding === 'hex') return false;
   return [ciphertext, iv, tag].some((text) => looksLikeHex(text ?? ''));
+}
+
+function formatRow(id: Row['id'], ciphertext: string | null): string {
+  const idText = typeof id === 'bigint' ? id : JSON.stringify(id);
+  return printableJson(`{"id":${idText},"ciphertext":${JSON.stringify(ciphertext)}}\n`);
 }

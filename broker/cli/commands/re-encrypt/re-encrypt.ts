@@ -9,6 +9,7 @@ import { commandName } from '../../../base/command-hint.ts';
 import { EnvelopeError } from '../../../client/envelope/frames.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import { isFileMissing } from '../../../common/fs/replace-file.ts';
+import { INPUT_ENCODINGS, OUTPUT_ENCODINGS } from '../../../common/records/record-encodings.ts';
 import {
   aesV3Options,
   checkRawOptions,
@@ -17,7 +18,6 @@ import {
 } from '../../input/encryption-options.ts';
 import { canCopyAttributes } from '../../input/file-attributes.ts';
 import { TEMPORARY_FILE_NAME } from '../../input/files.ts';
-import { INPUT_ENCODINGS, OUTPUT_ENCODINGS } from '../../input/records/record-encodings.ts';
 import { KEY_USE_OPTIONS } from '../../input/request-options.ts';
 import { WORKLOAD } from '../../runner/connections.ts';
 import { commandsOf } from '../../runner/runner.ts';

@@ -6,7 +6,7 @@ import {
   type Column,
   encodeColumn,
   type Form,
-} from '../../input/records/record-encodings.ts';
+} from '../../../common/records/record-encodings.ts';
 
 /** These limit the memory for records that wait while later ones are read. */
 const MAX_HELD_RECORDS = 1000;

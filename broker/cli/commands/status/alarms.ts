@@ -3,7 +3,6 @@
 import { lastmile } from '../../../base/command-hint.ts';
 import { stepText } from '../../../common/alarms/remedy-text.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
-import type { GetStatusResponse__Output as Status } from '../../../proto/gen/lastmile/v1/GetStatusResponse.ts';
 import {
   type AlarmGroup,
   acceptedText,
@@ -11,7 +10,8 @@ import {
   type Cause,
   causesIn,
   neededText,
-} from '../../shared/alarms.ts';
+} from '../../../evidence/shared/alarms.ts';
+import type { GetStatusResponse__Output as Status } from '../../../proto/gen/lastmile/v1/GetStatusResponse.ts';
 import { printable } from '../../shared/output.ts';
 
 export function alarmsText(verdict: string, status: Status): string {

@@ -1,10 +1,10 @@
 /** Formats the cluster section of `lastmile status`, and the table of brokers for `--all`. */
 
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
+import { alarmsIn, healthText, neededText } from '../../../evidence/shared/alarms.ts';
 import type { BrokerStatus__Output } from '../../../proto/gen/lastmile/v1/BrokerStatus.ts';
 import type { GetStatusResponse__Output as Status } from '../../../proto/gen/lastmile/v1/GetStatusResponse.ts';
 import type { Answer } from '../../runner/answer.ts';
-import { alarmsIn, healthText, neededText } from '../../shared/alarms.ts';
 import { fields, table } from '../../shared/output.ts';
 import { alarmsText } from './alarms.ts';
 

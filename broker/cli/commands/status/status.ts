@@ -3,11 +3,11 @@
 import type { Command } from 'commander';
 import { formatDuration } from '../../../../policy/names/duration.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
+import { alarmsIn, healthText } from '../../../evidence/shared/alarms.ts';
 import type { GetStatusResponse__Output } from '../../../proto/gen/lastmile/v1/GetStatusResponse.ts';
 import type { Answer } from '../../runner/answer.ts';
 import { CONTROL } from '../../runner/connections.ts';
 import { commandsOf } from '../../runner/runner.ts';
-import { alarmsIn, healthText } from '../../shared/alarms.ts';
 import type { CliContext } from '../../shared/context.ts';
 import { lazy } from '../../shared/lazy.ts';
 import { fields, json, table } from '../../shared/output.ts';

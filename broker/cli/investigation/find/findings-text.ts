@@ -15,8 +15,8 @@ import {
 } from '../../../evidence/find/judged-finding.ts';
 import type { Attribution } from '../../../evidence/query/attribution.ts';
 import { emergencyText } from '../../../evidence/query/emergency.ts';
+import { describeContext } from '../../../evidence/query/entry-outcome.ts';
 import { csvRecord, fields, table } from '../../shared/output.ts';
-import { describeContext } from '../query/entry-table.ts';
 
 const COLUMNS = [
   'verdict',

@@ -8,6 +8,7 @@ import { draftOf } from '../../../../test/fakes/audit/audit-log-fixture.ts';
 import { spread, withOneMissing } from '../../../../test/fakes/audit/spread-history.ts';
 import { randomFrom, SEED } from '../../../../test/fakes/runner/seed.ts';
 import { mergedLog } from '../../../audit/query/multi-log.ts';
+import { headline } from '../../../console/views/headline.ts';
 import { plainText } from '../../../evidence/document/builders.ts';
 import { containmentOf } from '../../../evidence/impact/containment.ts';
 import { nextSteps } from '../../../evidence/impact/next-steps.ts';
@@ -16,7 +17,6 @@ import { gatherPeriod } from '../../../evidence/reports/periodic/periodic.ts';
 import { mergeFacts } from '../../../incident/impact/assessment.ts';
 import { assessImpact } from '../../../incident/impact/impact.ts';
 import { cutOffSubject } from '../../../state/cut-offs.ts';
-import { headline } from '../../console/views/headline.ts';
 
 const API = 'spiffe://example.org/api';
 const ALL_TIME = { since: '2000-01-01T00:00:00.000Z', until: '2100-01-01T00:00:00.000Z' };

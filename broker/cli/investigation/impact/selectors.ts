@@ -1,10 +1,8 @@
-/** Parses the selectors of `lastmile audit impact`, rejecting names that no audit entry could contain. */
+/** Defines and reads the selectors of `lastmile audit impact`. */
 
-import { isFirmwareCondition } from '../../../../hsm-adapters/firmware.ts';
-import { isKeyName } from '../../../../policy/names/key-name.ts';
-import { peerAddress } from '../../../../policy/names/peer-address.ts';
-import { spiffeIdOrUndefined } from '../../../../policy/rule/scope.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
+import { inputName } from '../../../common/text/input-name.ts';
+import { parseSha256, SUSPECTS, suspectNamed } from '../../../evidence/impact/suspects.ts';
 import { textIn } from '../../../evidence/shared/der-items.ts';
 import {
   DEFAULT_EXAMINED,
@@ -14,7 +12,7 @@ import {
   type SuspectKind,
 } from '../../../incident/impact/report.ts';
 import { collect, positiveInteger } from '../../input/arguments.ts';
-import { inputName, readFileBytes, readTextInput } from '../../input/files.ts';
+import { readFileBytes, readTextInput } from '../../input/files.ts';
 import { LIST_OPTIONS } from '../../input/list.ts';
 import { requireRange, timeOrAgo } from '../../input/time.ts';
 import type { CliContext } from '../../shared/context.ts';
@@ -22,40 +20,6 @@ import type { FlagsOf } from '../../shared/options.ts';
 import { parseKnownGood } from './known-good.ts';
 
 const MAX_FILE_BYTES = 64 * 1024 * 1024;
-
-const spiffeId = (text: string) => spiffeIdOrUndefined(text)?.id;
-const asGiven = (text: string) => text || undefined;
-/** Parses a hex SHA-256, optionally with a `sha256:` prefix or with colons as in an OpenSSL fingerprint. */
-const sha256 = (text: string) =>
-  /^(?:sha256)?([0-9a-f]{64})$/.exec(text.replaceAll(':', '').toLowerCase())?.[1];
-
-/** Each parser returns the value as entries record it, or undefined if it is invalid. */
-const SUSPECTS: Readonly<
-  Record<SuspectKind, readonly [description: string, parse: (text: string) => string | undefined]>
-> = {
-  workload: ['the SPIFFE ID of one workload or operator', spiffeId],
-  credential: ['an X.509-SVID file, or the SHA-256 of an SVID, a credential or evidence', sha256],
-  ca: ['the certificate of a root or intermediate CA, or the SHA-256 of its public key', sha256],
-  issuer: ['the name of an evidence issuer in lastmile.yaml', (text) => /^[^:]{1,255}$/.exec(text)?.[0]],
-  approver: ['the id of an approver', asGiven],
-  rule: ['the id of a rule or role', asGiven],
-  subject: ['the SPIFFE ID of a subject that workloads acted for', spiffeId],
-  key: [
-    'a key version such as payments/jwt@2, or a key for all its versions',
-    (text) => (isKeyName(text.replace(/@[1-9]\d*$/, '')) ? text : undefined),
-  ],
-  token: ['the serial or the name of a token', asGiven],
-  firmware: [
-    "a firmware version such as 7.8, or a condition such as '<7.8.4'",
-    (text) => [text, `=${text}`].find(isFirmwareCondition),
-  ],
-  module: ['the SHA-256 of a PKCS#11 module', sha256],
-  generation: [
-    'the leaf index of a runtime manifest, or the SHA-256 of its build, lockfile or Node binary',
-    (text) => /^(?:0|[1-9]\d{0,14})$/.exec(text)?.[0] ?? sha256(text),
-  ],
-  peer: ['the IP address of a caller', peerAddress],
-};
 
 /** Unlike `repeatable`, it has no default for the help to show. */
 const several = (help: string) => ({
@@ -116,22 +80,8 @@ export async function parseImpactQuery(context: CliContext, flags: SelectorFlags
   return { suspects, since, until, limit, examine, ...(await claimsOf(context, flags)) };
 }
 
-/**
- * Never reads a file.
- * @param field names the option or the form's field in the message
- * @throws CliError for a name that no entry could contain
- */
-export function suspectNamed(kind: SuspectKind, text: string, field = `--${kind}`): Suspect {
-  const [description, parse] = SUSPECTS[kind];
-  const name = parse(text);
-  if (name !== undefined) return { kind, name };
-  throw usage(
-    `${field} takes ${kind === 'ca' || kind === 'credential' ? 'a SHA-256 in hex' : description}, not \`${text}\``,
-  );
-}
-
 async function suspectsOf(context: CliContext, kind: SuspectKind, text: string): Promise<Suspect[]> {
-  if ((kind !== 'ca' && kind !== 'credential') || sha256(text)) return [suspectNamed(kind, text)];
+  if ((kind !== 'ca' && kind !== 'credential') || parseSha256(text)) return [suspectNamed(kind, text)];
   const bytes = await readFileBytes(context, text, MAX_FILE_BYTES);
   const pem = textIn(bytes, text);
   const file = pem?.includes('-----BEGIN ') ? Buffer.from(pem) : bytes;

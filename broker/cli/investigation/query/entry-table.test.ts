@@ -1,5 +1,6 @@
 import { describe, expect, test } from 'vitest';
-import { type Entry, entryTable } from './entry-table.ts';
+import type { Entry } from '../../../evidence/query/entry-outcome.ts';
+import { entryTable } from './entry-table.ts';
 
 const ALICE = 'spiffe://example.org/human/alice';
 const rowsOf = (...entries: readonly (readonly [number, Entry])[]): readonly string[][] =>

@@ -2,7 +2,6 @@
 
 import { type Command, InvalidArgumentError, Option } from 'commander';
 import { claimSpellings } from '../../../../policy/names/claim-name.ts';
-import { peerAddress } from '../../../../policy/names/peer-address.ts';
 import {
   claimDimension,
   DIMENSIONS,
@@ -14,13 +13,10 @@ import {
 import { conditionsOf, type Filter } from '../../../audit/query/filter.ts';
 import { checkDimensionValue } from '../../../audit/query/values.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
-import { digestBytes } from '../../../evidence/query/digests.ts';
+import { asRecorded } from '../../../evidence/query/filter-values.ts';
 import type { Options } from '../../shared/options.ts';
 
-type Row = readonly [flags: string, help: string, normalise?: (text: string) => string | undefined];
-
-const asHex = (text: string) => digestBytes(text)?.toString('hex');
-const asLogged = (text: string) => digestBytes(text)?.toString('base64url');
+type Row = readonly [flags: string, help: string];
 
 const OPTIONS: Readonly<Record<Exclude<Field, 'encryption'> | DigestDimension, Row>> = {
   workload: ['--workload <spiffe-id>', 'caller; * and ** match as in a policy'],
@@ -40,19 +36,18 @@ const OPTIONS: Readonly<Record<Exclude<Field, 'encryption'> | DigestDimension, R
   policy: ['--policy <hash>', 'hash of the active policy: sha256:…'],
   token: ['--token <name|serial>', 'token on which the operation was attempted'],
   generation: ['--generation <leaf>', 'leaf index of the runtime manifest'],
-  credential: ['--credential <sha256>', "digest of the caller's certificate, credential or evidence", asHex],
-  credentialKey: ['--credential-key <sha256>', "digest of the caller's public key", asHex],
-  evidence: ['--evidence <sha256>', "digest of the evidence behind the caller's credential", asHex],
+  credential: ['--credential <sha256>', "digest of the caller's certificate, credential or evidence"],
+  credentialKey: ['--credential-key <sha256>', "digest of the caller's public key"],
+  evidence: ['--evidence <sha256>', "digest of the evidence behind the caller's credential"],
   issuer: ['--issuer <name>', "issuer of the caller's evidence"],
-  ca: ['--ca <sha256>', "digest of the public key of a CA above the caller's X.509-SVID", asHex],
-  peer: ['--peer <address>', "caller's IP address", peerAddress],
+  ca: ['--ca <sha256>', "digest of the public key of a CA above the caller's X.509-SVID"],
+  peer: ['--peer <address>', "caller's IP address"],
   approver: ['--approver <id>', "this approver's votes, and the operations that used them"],
   approval: ['--approval <id>', 'entries that concern or use this approval'],
   vote: ['--vote <leaf>', 'operations that used this vote'],
   artifact: [
     '--file-digest, --artifact <digest>',
     "digest of a DSSE envelope's payload or subject, or of a file signed with OpenPGP; see also --artefact",
-    asHex,
   ],
   contextTool: ['--tool, --context-tool <text>', 'tool that the caller named; * matches any characters'],
   contextArtefact: [
@@ -64,14 +59,16 @@ const OPTIONS: Readonly<Record<Exclude<Field, 'encryption'> | DigestDimension, R
     '--ticket, --context-ticket <text>',
     'ticket that the caller named; * matches any characters',
   ],
-  input: ['--input-digest <sha256>', 'digest of the input message or ciphertext, in hex or base64', asLogged],
-  output: ['--output-digest <sha256>', 'digest of the resulting signature or ciphertext', asLogged],
+  input: ['--input-digest <sha256>', 'digest of the input message or ciphertext, in hex or base64'],
+  output: ['--output-digest <sha256>', 'digest of the resulting signature or ciphertext'],
 };
 
 const HEADING = 'Filters (all must match; repeat an option to match any of its values):';
 
 const BY_SPELLING: Options = {
-  ...Object.fromEntries(Object.values(OPTIONS).map((row) => [row[0], optionOf(row)])),
+  ...Object.fromEntries(
+    Object.entries(OPTIONS).map(([dimension, [flags, help]]) => [flags, optionOf(dimension, help)]),
+  ),
   '--claim <name=value>': { help: 'claim in the evidence from --issuer', parse: pair, group: HEADING },
   '--encryption-context <name=value>': {
     help: "pair in the request's encryption context",
@@ -83,21 +80,13 @@ const BY_SPELLING: Options = {
 /** These add nothing to the type of a command's flags. Read them with `filterFromOptions`. */
 export const FILTER_OPTIONS: Record<never, never> = BY_SPELLING;
 
-function optionOf([, help, normalise]: Row): Options[string] {
+function optionOf(dimension: string, help: string): Options[string] {
   const parse = (text: string, earlier: readonly string[] = []): string[] => {
     // Reject an empty value, so that an unset shell variable cannot silently change the query.
     if (text === '') throw new InvalidArgumentError('Give a value.');
-    return [...earlier, normalise?.(text) ?? text];
+    return [...earlier, asRecorded(dimension, text)];
   };
   return { help, parse, group: HEADING };
-}
-
-/** Accepts the same spellings as the dimension's option. @throws CliError for a value that no entry can have */
-export function normaliseFilterValue(dimension: Dimension, text: string): string {
-  const value = OPTIONS[dimension as keyof typeof OPTIONS]?.[2]?.(text) ?? text;
-  const rejectionReason = checkDimensionValue(dimension, value);
-  if (rejectionReason !== undefined) throw new CliError(EXIT.usage, `\`${text}\`: ${rejectionReason}`);
-  return value;
 }
 
 function pair(text: string, earlier: ReadonlyMap<string, readonly string[]> = new Map()) {

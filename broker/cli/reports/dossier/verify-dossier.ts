@@ -1,14 +1,11 @@
 /** Implements `audit verify --dossier`, which checks a dossier's receipts and key attestations offline. */
 
+import { isKeyName } from '../../../../policy/names/key-name.ts';
 import { CATALOG_RECORD } from '../../../audit/entry/entry-details.ts';
-import { type Entry, parseEntry } from '../../../audit/entry/entry-format.ts';
-import { leafHash } from '../../../audit/tlog/hash.ts';
+import type { Entry } from '../../../audit/entry/entry-format.ts';
 import { parseTlogProof } from '../../../audit/tlog/tlog-proof.ts';
 import { lastmile } from '../../../base/command-hint.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
-import type { EvidenceFile } from '../../../evidence/key-attestation/attestation.ts';
-import { readEvidence, readRoots } from '../../../evidence/key-attestation/evidence-files.ts';
-import { verifyContents, withoutOtherKeys } from '../../../evidence/key-attestation/verify.ts';
 import {
   attestationSummary,
   keyStatement,
@@ -16,17 +13,19 @@ import {
   NOT_COVERED,
   rootsOf,
 } from '../../../evidence/reports/dossier/attestation-text.ts';
-import {
-  type Attestation,
-  type AttestedVersion,
-  requireAllMatched,
-} from '../../../evidence/reports/dossier/attested-versions.ts';
-import { LOG_PUBLIC_KEYS } from '../../../evidence/reports/dossier/causes.ts';
+import type { Attestation, AttestedVersion } from '../../../evidence/reports/dossier/attested-versions.ts';
+import { checkAttestations, provenEntries } from '../../../evidence/reports/dossier/check-dossier.ts';
 import { enclosureIn } from '../../../evidence/reports/dossier/enclosure.ts';
+import {
+  checkExpectations,
+  type Expectations,
+  expectationText,
+  requireExpected,
+} from '../../../evidence/reports/dossier/expectations.ts';
 import { keysInEntries } from '../../../evidence/reports/dossier/public-keys.ts';
 import type { Receipt } from '../../../evidence/reports/dossier/receipts.ts';
-import { attestationVerdict, requireAttested } from '../../../evidence/reports/dossier/verdict.ts';
-import { checkReceipt, checkReceiptWitnesses } from '../../../evidence/shared/check-receipt.ts';
+import { requireAttested } from '../../../evidence/reports/dossier/verdict.ts';
+import { repeatable } from '../../input/arguments.ts';
 import { readTextFile } from '../../input/files.ts';
 import { readTrustOptions, type TrustFlags } from '../../input/witness-policy.ts';
 import type { Answer } from '../../runner/answer.ts';
@@ -35,13 +34,14 @@ import { list, paragraph } from '../../shared/layout.ts';
 import type { FlagsOf } from '../../shared/options.ts';
 import { printable, table } from '../../shared/output.ts';
 import { type ATTESTATION_TRUST, readEvidenceFiles, warnOfPrivateKeys } from './evidence-files.ts';
-import {
-  checkExpectations,
-  type EXPECTATIONS,
-  expectationText,
-  readExpectations,
-  requireExpected,
-} from './expectations.ts';
+import { readPublicKeyDigests } from './public-key-files.ts';
+
+export const EXPECTATIONS = {
+  '--expect-key <name>': 'exit with 4 unless the dossier is about this key, and no other',
+  '--expect-public-key <file>': repeatable(
+    'exit with 5 unless the dossier attests each public key in this file: PEM, DER, a certificate, a JWKS or OpenSSH; repeatable',
+  ),
+} as const;
 
 type Flags = TrustFlags & FlagsOf<typeof ATTESTATION_TRUST & typeof EXPECTATIONS>;
 
@@ -60,16 +60,12 @@ export async function verifyDossier(context: CliContext, file: string, flags: Fl
   }
   const expectations = await readExpectations(context, flags);
   const { receipts, attestationFiles } = enclosureIn(await readTextFile(context, file, MAX_FILE_BYTES), file);
-  const entries = receipts.map(({ leaf, entry, receipt }) => {
-    checkReceipt(receipt, leafHash(Buffer.from(entry)), leaf, verifierKeys);
-    checkReceiptWitnesses(receipt, witnessPolicy);
-    return parseEntry(Buffer.from(entry));
-  });
-  if (entries.length === 0) {
-    throw new CliError(EXIT.incomplete, `\`${file}\` has no receipts, so nothing was verified`);
-  }
+  const entries = provenEntries(receipts, file, verifierKeys, witnessPolicy);
   const roots = await readEvidenceFiles(context, flags.attestationRoot);
-  const attestation = checkAttestations(context, attestationFiles, roots, entries);
+  const attestation = checkAttestations(attestationFiles, roots, entries, (enclosed, given) => {
+    warnOfPrivateKeys(context, enclosed, IN_DOSSIER);
+    warnOfPrivateKeys(context, given, 'it was not used; do not pass that file on');
+  });
   const isRequired = flags.requireAttestation === true;
   const expected = checkExpectations(expectations, attestation);
   const sentences = expectationText(expected);
@@ -85,32 +81,21 @@ export async function verifyDossier(context: CliContext, file: string, flags: Fl
   };
 }
 
-/** @param entries only those with a verified receipt */
-function checkAttestations(
+/** @throws CliError with exit code 2 */
+async function readExpectations(
   context: CliContext,
-  files: readonly EvidenceFile[],
-  roots: readonly EvidenceFile[],
-  entries: readonly Entry[],
-): Attestation {
-  const contents = readEvidence(files);
-  const rootContents = readRoots(roots);
-  warnOfPrivateKeys(context, contents, IN_DOSSIER);
-  warnOfPrivateKeys(context, rootContents, 'it was not used; do not pass that file on');
-  if (files.length > 0 && roots.length === 0) {
-    throw new CliError(EXIT.usage, "the dossier has key attestations, which need the HSM vendor's root", {
-      advice:
-        'give --attestation-root with a root that you got from the vendor, not one that came with the dossier',
+  { expectKey: name, expectPublicKey }: FlagsOf<typeof EXPECTATIONS>,
+): Promise<Expectations> {
+  if (name !== undefined && !isKeyName(name)) {
+    throw new CliError(EXIT.usage, `\`${printable(name)}\` is not a key name`, {
+      advice: 'give --expect-key a name such as payments/jwt, without a version',
     });
   }
-  const held = keysInEntries(entries);
-  const evidence = withoutOtherKeys(verifyContents(contents, rootContents, new Date()), held).attestations;
-  requireAllMatched(
-    evidence,
-    held,
-    "no version in the dossier's receipts",
-    `get a new dossier: ${LOG_PUBLIC_KEYS}`,
-  );
-  return attestationVerdict(entries, evidence);
+  const publicKeys = new Map<string, string>();
+  for (const file of new Set(expectPublicKey)) {
+    for (const sha256 of await readPublicKeyDigests(context, file)) publicKeys.set(sha256, file);
+  }
+  return { name, publicKeys: [...publicKeys].map(([sha256, file]) => ({ file, sha256 })) };
 }
 
 function receiptsText(receipts: readonly Receipt[], entries: readonly Entry[]): string {

@@ -14,8 +14,8 @@ import {
   TIMESTAMP,
   zip,
 } from '../../../../test/fakes/releases/signed-files.ts';
-import { KeptStream } from '../../../cli/investigation/find/input-file.ts';
 import { encodeDer } from '../../../common/text/der.ts';
+import { KeptStream } from '../file-bytes.ts';
 import { bytesOf, MIB } from './reader.ts';
 import { signedFileIn, verifyCommand } from './signed-file.ts';
 

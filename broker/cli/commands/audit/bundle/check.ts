@@ -15,7 +15,7 @@ import {
   verifyBundle,
 } from '../../../../audit/tlog/bundle/verify-bundle.ts';
 import { lastmile } from '../../../../base/command-hint.ts';
-import { outcomeOf } from '../../../investigation/query/entry-table.ts';
+import { outcomeOf } from '../../../../evidence/query/entry-outcome.ts';
 import { verifyEntryApproval } from '../approvals/audit-approvals.ts';
 
 export function checkBundle(

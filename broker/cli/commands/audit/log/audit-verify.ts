@@ -33,8 +33,7 @@ import {
 } from '../../../input/verifier-key.ts';
 import { readTrustOptions, WITNESS_POLICY } from '../../../input/witness-policy.ts';
 import { ATTESTATION_TRUST } from '../../../reports/dossier/evidence-files.ts';
-import { EXPECTATIONS } from '../../../reports/dossier/expectations.ts';
-import { verifyDossier } from '../../../reports/dossier/verify-dossier.ts';
+import { EXPECTATIONS, verifyDossier } from '../../../reports/dossier/verify-dossier.ts';
 import { ANSWER, type Answer } from '../../../runner/answer.ts';
 import { CONTROL, type Connect, onDemand } from '../../../runner/connections.ts';
 import { commandsOf } from '../../../runner/runner.ts';

@@ -2,7 +2,8 @@
 
 import { decodeText, InputFileError } from '../../../../base/decode.ts';
 import { CliError, EXIT } from '../../../../common/errors/cli-error.ts';
-import { inputName, readInput } from '../../../input/files.ts';
+import { inputName } from '../../../../common/text/input-name.ts';
+import { readInput } from '../../../input/files.ts';
 import type { CliContext } from '../../../shared/context.ts';
 
 /** The most that a token worker reads. */
