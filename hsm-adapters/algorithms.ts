@@ -8,7 +8,7 @@ import {
   ML_DSA_FACTS,
   type MlDsaSet,
   SCHEMES,
-} from '../broker/proto/algorithms.ts';
+} from '../broker/base/algorithms.ts';
 
 // biome-ignore lint/performance/noBarrelFile: the table is a single module, which this one loads anyway.
 export {
@@ -37,7 +37,7 @@ export {
   schemeOf,
   signedHashOf,
   usesRsaKey,
-} from '../broker/proto/algorithms.ts';
+} from '../broker/base/algorithms.ts';
 
 /** Modules older than PKCS#11 3.2 lack these. */
 export const ML_DSA = Object.values(ML_DSA_FACTS).map(({ name }) => name);

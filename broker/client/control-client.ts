@@ -1,18 +1,18 @@
 /** The client for the control listener, which serves the Admin, Audit and Approvals services. */
 
-import { codec } from '../proto/codec.ts';
-import type { AdminDefinition } from '../proto/gen/lastmile/v1/Admin.ts';
-import type { ApprovalsDefinition } from '../proto/gen/lastmile/v1/Approvals.ts';
-import type { AuditDefinition } from '../proto/gen/lastmile/v1/Audit.ts';
-import type { Confirmation__Output } from '../proto/gen/lastmile/v1/Confirmation.ts';
-import type { Confirmed__Output } from '../proto/gen/lastmile/v1/Confirmed.ts';
 import {
   type AdminMethod,
   APPROVALS_MESSAGES,
   type ApprovalsMethod,
   type AuditMethod,
   awaitsKeyGeneration,
-} from '../proto/methods.ts';
+} from '../base/methods.ts';
+import { codec } from '../proto/codec.ts';
+import type { AdminDefinition } from '../proto/gen/lastmile/v1/Admin.ts';
+import type { ApprovalsDefinition } from '../proto/gen/lastmile/v1/Approvals.ts';
+import type { AuditDefinition } from '../proto/gen/lastmile/v1/Audit.ts';
+import type { Confirmation__Output } from '../proto/gen/lastmile/v1/Confirmation.ts';
+import type { Confirmed__Output } from '../proto/gen/lastmile/v1/Confirmed.ts';
 import { openTransport } from './identity/open.ts';
 import type { CallOptions, ConnectOptions, Transport } from './transport/transport.ts';
 import { type RequestOf, type ResponseOf, unaryMethod } from './unary-method.ts';

@@ -1,7 +1,7 @@
 /** Gets one client's data keys for `seal` and `open`, from the broker or from the cache. */
 
 import { randomUUID } from 'node:crypto';
-import type { EncryptionContext } from '../proto/context-limits.ts';
+import type { EncryptionContext } from '../base/context-limits.ts';
 import { type DataKeyCache, type FetchedKey, joined } from './envelope/data-key-cache.ts';
 import { DATA_KEY_BYTES, isAesV3, wrappingAssociatedData } from './envelope/envelope.ts';
 import { withFormatHint } from './envelope/format-hint.ts';

@@ -1,7 +1,7 @@
 /** Describes the unary methods of the KeyUse service that the client calls. */
 
+import type { KeyUseMethod } from '../base/methods.ts';
 import type { KeyUseDefinition } from '../proto/gen/lastmile/v1/KeyUse.ts';
-import type { KeyUseMethod } from '../proto/methods.ts';
 import type { UnaryMethod } from './transport/transport.ts';
 import { type RequestOf, type ResponseOf, unaryMethod } from './unary-method.ts';
 

@@ -6,7 +6,7 @@ import {
   isEncryptionAlgorithm,
 } from '../../hsm-adapters/algorithms.ts';
 import { canonicalize } from '../audit/entry/canonical.ts';
-import type { EncryptionContext } from '../proto/context-limits.ts';
+import type { EncryptionContext } from '../base/context-limits.ts';
 
 export interface Ciphertext {
   readonly algorithm: EncryptionAlgorithm;

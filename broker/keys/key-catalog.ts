@@ -5,8 +5,8 @@ import type { Algorithm, KeyPurpose, KeySpec } from '../../hsm-adapters/algorith
 import { prefixesOf } from '../../policy/rule/pattern.ts';
 import { canonicalize } from '../audit/entry/canonical.ts';
 import type { EntryValue } from '../audit/entry/entry.ts';
+import { jwkOfPublicKey } from '../base/jwk.ts';
 import { Failure } from '../common/errors/failure.ts';
-import { jwkOfPublicKey } from '../proto/jwk.ts';
 import { requireCapability } from '../state/capabilities/members.ts';
 import type { Cluster } from '../state/cluster/cluster.ts';
 import { RestrictionWrites } from '../state/restriction-writes.ts';

@@ -1,7 +1,7 @@
 /** Encodes what a version 4 OpenPGP signature covers (RFC 9580), identically in the broker and in the agent. */
 
 import { createHash } from 'node:crypto';
-import type { Curve, SignatureAlgorithm } from './algorithms.ts';
+import type { Curve, SignatureAlgorithm } from '../base/algorithms.ts';
 
 export const HASH_IDS: Readonly<Record<string, number>> = { SHA512: 10, SHA384: 9, SHA256: 8 };
 

@@ -1,6 +1,6 @@
 /** Encodes values, public keys and signatures in SSH's wire format (RFC 4251, 4253, 5656, 8332 and 8709). */
 
-import type { Curve, SignatureAlgorithm } from './algorithms.ts';
+import type { Curve, SignatureAlgorithm } from '../base/algorithms.ts';
 
 type Jwk = Readonly<Record<string, unknown>>;
 

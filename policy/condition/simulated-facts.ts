@@ -3,12 +3,12 @@
  * the broker never produces, which could satisfy a condition that no real request satisfies.
  */
 
-import { isRecord } from '../../broker/base/unknown.ts';
 import {
   type EncryptionContext,
   encryptionContextProblem,
   nonEmptyContext,
-} from '../../broker/proto/context-limits.ts';
+} from '../../broker/base/context-limits.ts';
+import { isRecord } from '../../broker/base/unknown.ts';
 import { schemeOf } from '../../hsm-adapters/algorithms.ts';
 import type { Facts, FactValue } from '../decision.ts';
 import { parseInstant } from '../names/instant.ts';

@@ -1,6 +1,6 @@
 /** Builds a policy query from the arguments of `policy explain`. */
 
-import { contextProblem, nonEmptyContext } from '../../broker/proto/context-limits.ts';
+import { contextProblem, nonEmptyContext } from '../../broker/base/context-limits.ts';
 import { parseSimulatedFacts, simulatedEncryptionProblem } from '../condition/simulated-facts.ts';
 import type { DecisionInputs, Facts, KeyUseQuery } from '../decision.ts';
 import type { IdentityFacts } from '../names/identity-facts.ts';

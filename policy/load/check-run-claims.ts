@@ -1,6 +1,6 @@
 /** Checks `bind` and `alsoActsAs` against the recorded claims, and refuses approvals that the wrong CI run can get or use. */
 
-import { isHardware } from '../../broker/proto/hardware-kinds.ts';
+import { isHardware } from '../../broker/base/hardware-kinds.ts';
 import type { EvidenceSource } from '../names/identity-facts.ts';
 import type { Approver } from '../quorum.ts';
 import type { Report } from '../source/report.ts';

@@ -1,6 +1,6 @@
 /** Defines a caller's attestation result (RFC 9334) as plain data for rules and audit entries. */
 
-import type { HardwareKind } from '../../broker/proto/hardware-kinds.ts';
+import type { HardwareKind } from '../../broker/base/hardware-kinds.ts';
 
 /** One piece of evidence that passed appraisal. It never contains a bearer token. */
 export interface AppraisedEvidence {

@@ -3,7 +3,7 @@
  * one from its creation, on every broker and after any restore, and no rule can hand out an ordinary key.
  */
 
-import type { SignatureAlgorithm } from '../../broker/proto/algorithms.ts';
+import type { SignatureAlgorithm } from '../../broker/base/algorithms.ts';
 
 /** The type in a pool key's name, which for RSA is followed by the size. Undefined if no pool holds such keys. */
 const TYPES: ReadonlyMap<string, string | undefined> = new Map(

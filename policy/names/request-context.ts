@@ -1,6 +1,6 @@
 /** Reads and compares request context: the caller's own, unverified description of a key use. */
 
-import { CONTEXT_FIELDS, type ContextField } from '../../broker/proto/context-limits.ts';
+import { CONTEXT_FIELDS, type ContextField } from '../../broker/base/context-limits.ts';
 
 export type RequestContext = { readonly [Field in ContextField]?: string | undefined };
 

@@ -1,8 +1,8 @@
 /** Loads and runs the cases of `lastmile policy test`. Each starts with empty counters and runs its requests in order. */
 
 import { z } from 'zod';
+import { CONTEXT_FIELDS, contextProblem } from '../../broker/base/context-limits.ts';
 import { UNIT_MS } from '../../broker/base/duration-units.ts';
-import { CONTEXT_FIELDS, contextProblem } from '../../broker/proto/context-limits.ts';
 import { ALGORITHMS } from '../../hsm-adapters/algorithms.ts';
 import { parseSimulatedFacts, simulatedEncryptionProblem } from '../condition/simulated-facts.ts';
 import type { DecisionInputs, KeyUseQuery } from '../decision.ts';

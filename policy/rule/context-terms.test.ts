@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest';
-import { contextProblem } from '../../broker/proto/context-limits.ts';
+import { contextProblem } from '../../broker/base/context-limits.ts';
 import { compilePolicy } from '../decide/compile.ts';
 import { buildExplainQuery } from '../decide/explain-query.ts';
 import { possibleGain } from '../diff/restrictive-change.ts';

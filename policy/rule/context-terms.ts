@@ -1,6 +1,6 @@
 /** Checks a request's context against a rule's `context`. */
 
-import { CONTEXT_FIELDS, type ContextField } from '../../broker/proto/context-limits.ts';
+import { CONTEXT_FIELDS, type ContextField } from '../../broker/base/context-limits.ts';
 import type { DecisionInputs } from '../decision.ts';
 import { HIDDEN } from '../names/display-text.ts';
 import { matchesText } from '../names/text-pattern.ts';

@@ -1,7 +1,7 @@
 /** Checks a caller's identity against a rule's `evidence`, `proof`, `subjects` and `statements`. */
 
 import { commandName } from '../../broker/base/command-hint.ts';
-import { HARDWARE_KINDS, isHardware } from '../../broker/proto/hardware-kinds.ts';
+import { HARDWARE_KINDS, isHardware } from '../../broker/base/hardware-kinds.ts';
 import type { ClientFeature, IdentityInputs } from '../decision.ts';
 import type { AppraisedEvidence } from '../names/attested.ts';
 import { formatDuration } from '../names/duration.ts';

@@ -1,7 +1,7 @@
 /** Defines the schemas of an identity in audit entries, and in the input of `policy explain` and `policy test`. */
 
 import { z } from 'zod';
-import { isHardware } from '../../broker/proto/hardware-kinds.ts';
+import { isHardware } from '../../broker/base/hardware-kinds.ts';
 import type { AppraisedEvidence, Attested } from '../names/attested.ts';
 import { parseDuration } from '../names/duration.ts';
 import { type IdentityFacts, SVID_STRENGTH } from '../names/identity-facts.ts';

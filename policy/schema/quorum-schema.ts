@@ -1,7 +1,7 @@
 /** Defines the schemas of `approvers`, `groups`, `quorum`, `lifecycle` and `governance`. */
 
 import { z } from 'zod';
-import { methodsWith } from '../../broker/proto/methods.ts';
+import { methodsWith } from '../../broker/base/methods.ts';
 import { APPROVAL_METHODS } from '../quorum.ts';
 import { duration, id, keyPatterns, workloadPatterns } from './schema-parts.ts';
 

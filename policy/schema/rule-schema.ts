@@ -1,7 +1,7 @@
 /** Defines the schema of a key use rule. */
 
 import { z } from 'zod';
-import { CONTEXT_FIELDS } from '../../broker/proto/context-limits.ts';
+import { CONTEXT_FIELDS } from '../../broker/base/context-limits.ts';
 import { ALGORITHMS } from '../../hsm-adapters/algorithms.ts';
 import { JWT_NOT_BEFORE } from '../decision.ts';
 import { ANY_REGION, REGION, REGION_RULE } from '../names/region.ts';

@@ -1,6 +1,6 @@
 /** Lists the methods of the roles that Lastmile's commands create. A role that exists already keeps its own list. */
 
-import type { ControlMethod } from '../../broker/proto/methods.ts';
+import type { ControlMethod } from '../../broker/base/methods.ts';
 
 /**
  * Each of these only reads, and the previous release knows it. `effect: 'none'` is not enough: `Admin.SnapshotState` copies

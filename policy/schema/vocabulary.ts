@@ -1,7 +1,7 @@
 /** The enumerated values that a policy may use, apart from algorithms and operations. */
 
-import { HARDWARE_KINDS } from '../../broker/proto/hardware-kinds.ts';
-import { methodsWith } from '../../broker/proto/methods.ts';
+import { HARDWARE_KINDS } from '../../broker/base/hardware-kinds.ts';
+import { methodsWith } from '../../broker/base/methods.ts';
 
 export const EVIDENCE_KINDS = ['x509-svid', 'jwt-svid', 'oidc', ...HARDWARE_KINDS] as const;
 /** Weakest first. */

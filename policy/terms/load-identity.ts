@@ -1,6 +1,6 @@
 /** Loads a rule's `evidence`, `proof`, `subjects` and `statements`, and rejects what no configured source can meet. */
 
-import { isHardware } from '../../broker/proto/hardware-kinds.ts';
+import { isHardware } from '../../broker/base/hardware-kinds.ts';
 import { canonicalClaimValue } from '../names/claim-name.ts';
 import { parseDuration } from '../names/duration.ts';
 import type { EvidenceSource } from '../names/identity-facts.ts';

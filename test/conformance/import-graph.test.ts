@@ -105,7 +105,10 @@ describe('the import graph', () => {
 describe('the import check', () => {
   test.each([
     ['broker/base/decode.ts', 'node:fs'],
-    ['broker/base/decode.ts', 'broker/proto/algorithms.ts'],
+    ['broker/base/decode.ts', 'broker/proto/reasons.ts'],
+    ['policy/rule/windows.ts', 'broker/proto/reasons.ts'],
+    ['hsm-adapters/adapter.ts', 'broker/proto/reasons.ts'],
+    ['broker/console/page.ts', 'broker/cli/shared/failure.ts'],
     ['broker/base/decode.ts', 'policy/names/duration.ts'],
     ['hsm-adapters/adapter.ts', 'broker/common/text/pem.ts'],
     ['policy/rule/windows.ts', 'node:fs'],

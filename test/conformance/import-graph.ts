@@ -7,7 +7,8 @@ import type { Arrow } from './source-files.ts';
  * Those two stand on the lowest layer, which imports nothing of ours.
  */
 const LAYERS = [
-  ['base', 'proto'],
+  ['base'],
+  ['proto'],
   ['common'],
   ['audit', 'state', 'client'],
   ['identity', 'approvals', 'keys'],
@@ -21,7 +22,6 @@ const LAYERS = [
 ];
 
 const BASE = 'broker/base/';
-const ALGORITHM_TABLE = 'broker/proto/algorithms.ts';
 const ALGORITHMS = 'hsm-adapters/algorithms.ts';
 const ADAPTER = ['hsm-adapters/adapter.ts', 'hsm-adapters/firmware.ts', 'hsm-adapters/usages.ts', ALGORITHMS];
 const OPEN_HISTORY = 'broker/cli/investigation/query/open-history.ts';
@@ -37,33 +37,27 @@ const CONFIG_SCHEMA = [
 /** Folders that may import only themselves and the listed prefixes. Every matching entry applies. */
 const CONFINED: Record<string, string[]> = {
   // Every module and process may load these helpers, `policy/` too, so they do no I/O.
-  [BASE]: [],
+  [BASE]: ['node:crypto'],
   // Pure: the same policy and request always give the same decision.
   'policy/': [
     // For digests only.
     'node:crypto',
     ALGORITHMS,
-    ALGORITHM_TABLE,
-    'broker/proto/context-limits.ts',
-    'broker/proto/hardware-kinds.ts',
-    'broker/proto/methods.ts',
     BASE,
   ],
-  'hsm-adapters/': ['node:', ALGORITHM_TABLE, 'broker/proto/jwk.ts', BASE],
-  [ALGORITHM_TABLE]: [],
-  [ALGORITHMS]: [ALGORITHM_TABLE],
+  'hsm-adapters/': ['node:', BASE],
+  [ALGORITHMS]: [BASE],
   [PROCESSES]: ['node:'],
   'hsm-adapters/pkcs11/': [
     'node:',
     BASE,
-    'broker/proto/jwk.ts',
     ...ADAPTER,
     PROCESSES,
     'hsm-adapters/protocol/',
     'hsm-adapters/profiles/',
   ],
   // Published as a package of its own.
-  'broker/proto/': ['node:'],
+  'broker/proto/': ['node:', BASE],
   'broker/client/': [
     'node:',
     'broker/proto/',
@@ -93,6 +87,7 @@ const CONFINED: Record<string, string[]> = {
     'node:',
     'broker/api/gateway/protocol.ts',
     'broker/api/gateway/refusal.ts',
+    'broker/base/methods.ts',
     'broker/common/fair-queue.ts',
     'broker/identity/identity.ts',
     'broker/identity/x509/',

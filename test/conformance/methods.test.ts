@@ -5,9 +5,9 @@ import { basename, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { runInNewContext } from 'node:vm';
 import { afterAll, describe, expect, test } from 'vitest';
+import { METHODS, methodByNumber } from '../../broker/base/methods.ts';
 import { declaredMethods } from '../../broker/proto/codec.ts';
 import { allDefinitions } from '../../broker/proto/definitions.ts';
-import { METHODS, methodByNumber } from '../../broker/proto/methods.ts';
 import { describeFiles } from '../../broker/proto/reflection/descriptors.ts';
 import {
   loadProtoFiles,

@@ -3,7 +3,7 @@
 import { globSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { beforeAll, describe, expect, it } from 'vitest';
-import { CONTROL_TRAITS, METHODS } from '../../broker/proto/methods.ts';
+import { CONTROL_TRAITS, METHODS } from '../../broker/base/methods.ts';
 import { IS_FULL } from '../fakes/runner/property-runs.ts';
 import { OPENINGS } from './actions/plots.ts';
 import { EXEMPTIONS, READS } from './exemptions.ts';

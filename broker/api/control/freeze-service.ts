@@ -8,13 +8,13 @@ import { parseSpiffeId, SpiffeIdError } from '../../../policy/names/spiffe-id.ts
 import { findCredentialKey } from '../../audit/query/credential-key.ts';
 import type { LogReader } from '../../audit/reader/log-reader.ts';
 import { commandName } from '../../base/command-hint.ts';
+import { isHardware } from '../../base/hardware-kinds.ts';
 import { Failure } from '../../common/errors/failure.ts';
 import { SNP_HEX_DIGITS } from '../../identity/hardware/claims.ts';
 import type { KeyCatalog } from '../../keys/key-catalog.ts';
 import type { TokenKeys } from '../../keys/token-keys.ts';
 import type { FreezeRequest__Output } from '../../proto/gen/lastmile/v1/FreezeRequest.ts';
 import type { UnfreezeRequest__Output } from '../../proto/gen/lastmile/v1/UnfreezeRequest.ts';
-import { isHardware } from '../../proto/hardware-kinds.ts';
 import { CUT_OFF, cutOffSubject, MAX_ADMITTED_KEYS, parseCutOff } from '../../state/cut-offs.ts';
 import { FREEZE_KINDS, type FreezeKind, type Freezes, keySubject } from '../../state/freezes.ts';
 import type { FreezeRow } from '../../state/tables/freeze-rows.ts';

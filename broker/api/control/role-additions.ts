@@ -3,7 +3,7 @@
 import type { MethodDecision, OwnRole } from '../../../policy/decision.ts';
 import { AUDITOR_METHODS, AUDITOR_READS } from '../../../policy/schema/standard-roles.ts';
 import { roleMethodMatches } from '../../../policy/schema/vocabulary.ts';
-import { CONTROL_TRAITS } from '../../proto/methods.ts';
+import { CONTROL_TRAITS } from '../../base/methods.ts';
 
 /** The IDs under which `client add` and `client sso` create the roles that have every reading method. */
 const STANDARD_ROLE = /^(?:sso\.)?(?:auditor|operator)s?$/;

@@ -1,10 +1,10 @@
 /** The only path from a connection and a request's credential and proof to the `Caller` that handlers receive. */
 
 import type { KeyObject } from 'node:crypto';
+import type { Method } from '../../base/methods.ts';
 import { Failure } from '../../common/errors/failure.ts';
 import { type Caller, type ConnectedPeer, callerName } from '../../identity/caller.ts';
 import { clientCertificateOf } from '../../identity/credential/holder.ts';
-import type { Method } from '../../proto/methods.ts';
 import type { IncomingRequest } from './handler.ts';
 
 export interface AuthenticationServices {

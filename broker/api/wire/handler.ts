@@ -1,11 +1,11 @@
 /** Defines the request and handler types that the router uses. */
 
+import type { KeyUseMethod } from '../../base/methods.ts';
 import type { Failure } from '../../common/errors/failure.ts';
 import type { Caller, ConnectedPeer } from '../../identity/caller.ts';
 import type { KeyOperation } from '../../keys/key-self-test.ts';
 import type { Call } from '../../keyuse/idempotency/call.ts';
 import type { Cause } from '../../proto/causes.ts';
-import type { KeyUseMethod } from '../../proto/methods.ts';
 import type { Reason } from '../../proto/reasons.ts';
 
 /** An undecoded request, independent of its transport. */

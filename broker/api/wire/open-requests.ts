@@ -1,6 +1,6 @@
 /** Counts each workload's pending requests and limits their total size. */
 
-import type { Method } from '../../proto/methods.ts';
+import type { Method } from '../../base/methods.ts';
 
 const MAX_BYTES_PER_WORKLOAD = 32 << 20;
 const MAX_BYTES = 256 << 20;

@@ -2,6 +2,7 @@
 
 import { causeOfAuditError } from '../../audit/entry/audit-failure.ts';
 import { AuditError, type AuditLog, type EntryKind } from '../../audit/entry/entry.ts';
+import type { Method } from '../../base/methods.ts';
 import { asFailure, Failure } from '../../common/errors/failure.ts';
 import type { Log } from '../../common/telemetry/log.ts';
 import { type ConnectedPeer, callerName } from '../../identity/caller.ts';
@@ -9,7 +10,6 @@ import { callerFields } from '../../identity/caller-facts.ts';
 import { clientCertificateOf } from '../../identity/credential/holder.ts';
 import { MeasuredFailure } from '../../identity/hardware/measured-failure.ts';
 import { NonceNeeded } from '../../identity/proof/proofs.ts';
-import type { Method } from '../../proto/methods.ts';
 import { Unreadable } from './messages.ts';
 
 const KINDS: Partial<Record<Method['service'], EntryKind>> = {

@@ -3,6 +3,7 @@
 import { TransientMap } from '../../../hsm-adapters/processes/transient-map.ts';
 import { type Place, shareName } from '../../../policy/names/share.ts';
 import type { AuditLog } from '../../audit/entry/entry.ts';
+import { type ListenerRole, type Method, methodByNumber } from '../../base/methods.ts';
 import { asFailure, brokerShuttingDown, Failure } from '../../common/errors/failure.ts';
 import type { Log } from '../../common/telemetry/log.ts';
 import type { RequestTrace, Tracer } from '../../common/telemetry/traces/request-trace.ts';
@@ -10,7 +11,6 @@ import { type Caller, type ConnectedPeer, callerName } from '../../identity/call
 import { ConnectionLeases } from '../../identity/credential/leases.ts';
 import { Call } from '../../keyuse/idempotency/call.ts';
 import { type Cause, causeOf } from '../../proto/causes.ts';
-import { type ListenerRole, type Method, methodByNumber } from '../../proto/methods.ts';
 import type { Reason } from '../../proto/reasons.ts';
 import { reflect } from '../../proto/reflection/reflection.ts';
 import {

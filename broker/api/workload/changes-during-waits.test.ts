@@ -9,12 +9,12 @@ import { ExportingLog, minute } from '../../../test/fakes/audit/exporting-log.ts
 import { RepeatFixture } from '../../../test/fakes/key-use/idempotency-fixture.ts';
 import { callerOf, callFor, failureOf, policyOf } from '../../../test/fakes/key-use/key-use-fixture.ts';
 import { typedSigner } from '../../../test/fakes/key-use/typed-signer.ts';
+import { type KeyUseMethod, METHODS } from '../../base/methods.ts';
 import { SerialWork } from '../../base/serial-work.ts';
 import { TokenPool } from '../../keys/tokens/token-pool.ts';
 import { Enforcer } from '../../keyuse/enforcement/enforcer.ts';
 import { ITEMS_PER_TURN } from '../../keyuse/operations/usable-keys.ts';
 import { codec } from '../../proto/codec.ts';
-import { type KeyUseMethod, METHODS } from '../../proto/methods.ts';
 import { sshKeyBlob } from '../../proto/ssh-format.ts';
 import { keyUseHandlers } from './key-use-service.ts';
 import { ownApprovalHandlers } from './own-approvals.ts';

@@ -12,10 +12,10 @@ import {
   KeyUseFixture,
   OTHER,
 } from '../../../test/fakes/key-use/key-use-fixture.ts';
+import type { KeyUseMethod } from '../../base/methods.ts';
 import type { Failure } from '../../common/errors/failure.ts';
 import type { Call } from '../../keyuse/idempotency/call.ts';
 import { codec } from '../../proto/codec.ts';
-import type { KeyUseMethod } from '../../proto/methods.ts';
 import { unavailable } from '../../state/cluster/obstacle-failures.ts';
 import { holdFailure } from '../../state/tables/absence-rows.ts';
 import { wireStatus } from '../wire/status.ts';

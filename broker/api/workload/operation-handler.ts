@@ -1,10 +1,10 @@
 /** Builds the handler of a key operation: decode the request, run it idempotently, and encode the response. */
 
 import { contextOf, type RequestContext } from '../../../policy/names/request-context.ts';
+import { contextProblem, type EncryptionContext, nonEmptyContext } from '../../base/context-limits.ts';
 import type { Caller } from '../../identity/caller.ts';
 import type { Call } from '../../keyuse/idempotency/call.ts';
 import { declaredFields, exceedsFields } from '../../proto/codec.ts';
-import { contextProblem, type EncryptionContext, nonEmptyContext } from '../../proto/context-limits.ts';
 import type { MethodOf, OnlyFieldsOf, RequestOf, ResponseOf } from '../../proto/message-types.ts';
 import type { Handler } from '../wire/handler.ts';
 import { methodCodec, Unreadable } from '../wire/messages.ts';

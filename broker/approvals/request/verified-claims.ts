@@ -2,8 +2,8 @@
 
 import { isPartialList } from '../../../policy/names/partial-list.ts';
 import type { Approver, Quorum } from '../../../policy/quorum.ts';
+import { isHardware } from '../../base/hardware-kinds.ts';
 import { isRecord } from '../../base/unknown.ts';
-import { isHardware } from '../../proto/hardware-kinds.ts';
 import type { ClaimSet } from '../../state/tables/approval-rows.ts';
 
 export type ClaimValues = Readonly<Record<string, string>>;

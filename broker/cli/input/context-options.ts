@@ -1,7 +1,7 @@
 /** Defines the options that set a request's context. */
 
 import { InvalidArgumentError } from 'commander';
-import { type ContextField, contextProblem } from '../../proto/context-limits.ts';
+import { type ContextField, contextProblem } from '../../base/context-limits.ts';
 
 export const CONTEXT_HEADING = 'Request context options:';
 

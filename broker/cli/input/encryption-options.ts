@@ -1,10 +1,10 @@
 /** Defines the options for an encryption context and for ciphertexts that Lastmile did not produce. */
 
 import { InvalidArgumentError } from 'commander';
+import { type EncryptionContext, encryptionContextProblem } from '../../base/context-limits.ts';
 import { hasLostBytes } from '../../base/decode.ts';
 import type { DecryptInput } from '../../client/client.ts';
 import { CliError, EXIT } from '../../common/errors/cli-error.ts';
-import { type EncryptionContext, encryptionContextProblem } from '../../proto/context-limits.ts';
 import { positiveInteger } from './arguments.ts';
 
 export interface EncryptionFlags {

@@ -1,12 +1,12 @@
 /** Notices the responses that a broker cut short, so that no command can print a part as if it were the whole. */
 
+import type { AdminMethod, ApprovalsMethod, AuditMethod } from '../../base/methods.ts';
 import type { ResponseObserver } from '../../client/control-client.ts';
 import type { RequestOf, ResponseOf } from '../../client/unary-method.ts';
 import type { Omission } from '../../evidence/shared/omissions.ts';
 import type { AdminDefinition } from '../../proto/gen/lastmile/v1/Admin.ts';
 import type { ApprovalsDefinition } from '../../proto/gen/lastmile/v1/Approvals.ts';
 import type { AuditDefinition } from '../../proto/gen/lastmile/v1/Audit.ts';
-import type { AdminMethod, ApprovalsMethod, AuditMethod } from '../../proto/methods.ts';
 
 type Definitions = { [M in AdminMethod as `Admin.${M}`]: AdminDefinition[M] } & {
   [M in AuditMethod as `Audit.${M}`]: AuditDefinition[M];

@@ -1,8 +1,8 @@
 /** Produces hardware evidence, which must cover the broker's challenge, from a TPM, a callback or a command. */
 
+import { isHardware as isHardwareKind } from '../../base/hardware-kinds.ts';
 import type { GetChallengeResponse__Output } from '../../proto/gen/lastmile/v1/GetChallengeResponse.ts';
 import { evidenceBinding } from '../../proto/hardware-evidence.ts';
-import { isHardware as isHardwareKind } from '../../proto/hardware-kinds.ts';
 import { LastmileError } from '../transport/errors.ts';
 import type {
   EvidenceSource,

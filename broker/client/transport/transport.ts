@@ -2,8 +2,8 @@
 
 import { randomBytes } from 'node:crypto';
 import type { ClientDuplexStream } from '@grpc/grpc-js';
+import { type EncryptionContext, nonEmptyContext } from '../../base/context-limits.ts';
 import type { Codec } from '../../proto/codec.ts';
-import { type EncryptionContext, nonEmptyContext } from '../../proto/context-limits.ts';
 import { checkedBytes, checkedObject, checkedOptions } from './arguments.ts';
 import { CallQueue } from './call-queue.ts';
 import type { Connection, Route, Routes, SvidState } from './connection.ts';

@@ -1,8 +1,8 @@
 /** Computes the digest by which the audit log and key attestations name a public key. */
 
 import { hash, type KeyObject } from 'node:crypto';
-import { CURVE_FACTS } from '../../proto/algorithms.ts';
-import { jwkOfPublicKey, publicKeyOfJwk } from '../../proto/jwk.ts';
+import { CURVE_FACTS } from '../../base/algorithms.ts';
+import { jwkOfPublicKey, publicKeyOfJwk } from '../../base/jwk.ts';
 
 const KEY_CURVES: readonly string[] = Object.values(CURVE_FACTS).map(({ opensslName }) => opensslName);
 

@@ -2,8 +2,8 @@
 
 import { isUtf8 } from 'node:buffer';
 import { z } from 'zod';
+import type { EncryptionContext } from '../../base/context-limits.ts';
 import { withJsonMistake } from '../../base/pasted.ts';
-import type { EncryptionContext } from '../../proto/context-limits.ts';
 import { CliError, EXIT } from '../errors/cli-error.ts';
 
 const NOT_AN_ID = 'expected a string or an integer';

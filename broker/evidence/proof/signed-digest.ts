@@ -4,10 +4,10 @@ import { getFips, type KeyObject } from 'node:crypto';
 import { p256, p384, p521 } from '@noble/curves/nist.js';
 import { secp256k1 } from '@noble/curves/secp256k1.js';
 import { type Curve, SCHEMES, type SignatureAlgorithm } from '../../../hsm-adapters/algorithms.ts';
+import { jwkOfPublicKey } from '../../base/jwk.ts';
 import { prepare } from '../../common/crypto/check.ts';
 import { VerifierError } from '../../common/crypto/verifier-error.ts';
 import { FACTS } from '../../keys/algorithms.ts';
-import { jwkOfPublicKey } from '../../proto/jwk.ts';
 import { fileNeeded, type GivenDigest } from './given-digest.ts';
 
 const CURVES = { 'P-256': p256, 'P-384': p384, 'P-521': p521, secp256k1 } satisfies Record<Curve, unknown>;

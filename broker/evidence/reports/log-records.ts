@@ -9,9 +9,9 @@ import type { NamedLog } from '../../audit/query/multi-log.ts';
 import { allEntries } from '../../audit/query/queries.ts';
 import { countRequests } from '../../audit/query/request-counts.ts';
 import { describeFinding, FINDING_OPERATION, type FindingKind } from '../../audit/tlog/reconciled/record.ts';
+import { METHODS } from '../../base/methods.ts';
 import { severityOf } from '../../incident/anomaly/severity.ts';
 import type { Citation } from '../../incident/impact/report.ts';
-import { METHODS } from '../../proto/methods.ts';
 import { isDenial } from '../shared/denied-request.ts';
 
 const READS = METHODS.filter(({ service }) => service === 'Audit').map(({ name }) => `Audit.${name}`);

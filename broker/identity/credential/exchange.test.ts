@@ -8,7 +8,7 @@ import { AttestingFixture, type Party } from '../../../test/fakes/identity/attes
 import { API, isSettled, OTHER, policyOf } from '../../../test/fakes/key-use/key-use-fixture.ts';
 import { ALICE, OPERATORS_POLICY } from '../../../test/fakes/key-use/operator-services.ts';
 import type { Entry } from '../../audit/entry/entry-format.ts';
-import { METHODS } from '../../proto/methods.ts';
+import { METHODS } from '../../base/methods.ts';
 import { BearerReplay } from '../../server/recovery/bearer-tokens.ts';
 import { StateDifferences } from '../../server/recovery/differences.ts';
 import { StateStore } from '../../state/sqlite/database.ts';

@@ -10,9 +10,9 @@ import type { Attested } from '../../../policy/names/attested.ts';
 import { evidenceOf } from '../../../policy/names/identity-facts.ts';
 import { hostOfPeer } from '../../../policy/names/peer-address.ts';
 import type { AuditLog } from '../../audit/entry/entry.ts';
+import { isHardware } from '../../base/hardware-kinds.ts';
 import { Failure } from '../../common/errors/failure.ts';
 import type { AttestRequest__Output } from '../../proto/gen/lastmile/v1/AttestRequest.ts';
-import { isHardware } from '../../proto/hardware-kinds.ts';
 import {
   algorithmOfKey,
   attestSigningInput,

@@ -1,6 +1,6 @@
 /** Lists the claims that a hardware source yields. */
 
-import type { HardwareKind } from '../../proto/hardware-kinds.ts';
+import type { HardwareKind } from '../../base/hardware-kinds.ts';
 
 /** The claims for the bits of an SEV-SNP report's PLATFORM_INFO, from bit 0. Each is `true` or `false`. */
 export const SNP_PLATFORM_FLAGS: readonly string[] = [

@@ -1,8 +1,8 @@
 /** Carries the authentic measurements of a refused attestation to its audit entry, where claim queries find them. */
 
 import type { AppraisedEvidence, Attested } from '../../../policy/names/attested.ts';
+import { isHardware } from '../../base/hardware-kinds.ts';
 import { Failure } from '../../common/errors/failure.ts';
-import { isHardware } from '../../proto/hardware-kinds.ts';
 
 export class MeasuredFailure extends Failure {
   /** Undefined without hardware evidence. The digests are empty, because refused evidence is not retained. */

@@ -2,8 +2,8 @@
 
 import { type KeyObject, randomBytes } from 'node:crypto';
 import { type Place, shareName } from '../../../policy/names/share.ts';
+import type { Method } from '../../base/methods.ts';
 import { Failure } from '../../common/errors/failure.ts';
-import type { Method } from '../../proto/methods.ts';
 import { proofDigest, SEALED_PATHS } from '../../proto/proof-format.ts';
 import type { Caller } from '../caller.ts';
 import { timeUnitProblem } from '../jwt/numeric-date.ts';

@@ -4,7 +4,7 @@ import { ALICE } from '../../../test/fakes/key-use/operator-services.ts';
 import { RotatingFixture } from '../../../test/fakes/key-use/rotating-fixture.ts';
 import { expectAlarm } from '../../../test/fakes/monitoring/alarms.ts';
 import { guardingOnlyYaml } from '../../../test/fakes/policy/lifecycle-methods.ts';
-import { WITH_KEY_CHANGES } from '../../proto/methods.ts';
+import { WITH_KEY_CHANGES } from '../../base/methods.ts';
 import { rotationAlarms } from '../../server/status/rotations.ts';
 import { rowOf } from '../../state/capabilities/table.ts';
 

@@ -10,6 +10,7 @@ import {
   withPerformed,
 } from '../../../hsm-adapters/adapter.ts';
 import type { DigestedContent } from '../../audit/entry/entry.ts';
+import type { EncryptionContext } from '../../base/context-limits.ts';
 import { toFailure } from '../../common/errors/adapter-failure.ts';
 import { Failure } from '../../common/errors/failure.ts';
 import type { Caller } from '../../identity/caller.ts';
@@ -17,7 +18,6 @@ import { encryptForPublicKey, sha256Text } from '../../keys/algorithms.ts';
 import { associatedDataFor, ciphertextHeader, joinCiphertext, TAG_BYTES } from '../../keys/ciphertext.ts';
 import { type EncryptionCounter, RecentIvs } from '../../keys/gcm-limits.ts';
 import type { KeyVersion } from '../../keys/key-catalog.ts';
-import type { EncryptionContext } from '../../proto/context-limits.ts';
 import { type Guess, type GuessCounter, withAttemptsLeft } from '../enforcement/guess-counter.ts';
 import type { GuardedToken } from '../guarded-token.ts';
 import type { Call } from '../idempotency/call.ts';

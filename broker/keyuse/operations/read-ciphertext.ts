@@ -5,6 +5,11 @@ import {
   isEncryptionAlgorithm,
   isRsaEncryption,
 } from '../../../hsm-adapters/algorithms.ts';
+import {
+  type EncryptionContext,
+  encryptionContextProblem,
+  nonEmptyContext,
+} from '../../base/context-limits.ts';
 import { ciphertextRejected, Failure } from '../../common/errors/failure.ts';
 import { isSurelyText } from '../../common/text/encoded-bytes.ts';
 import {
@@ -18,11 +23,6 @@ import {
   TAG_BYTES,
 } from '../../keys/ciphertext.ts';
 import type { KeyVersion } from '../../keys/key-catalog.ts';
-import {
-  type EncryptionContext,
-  encryptionContextProblem,
-  nonEmptyContext,
-} from '../../proto/context-limits.ts';
 import type { Call } from '../idempotency/call.ts';
 import { associatedDataProblem, MAX_PLAINTEXT_BYTES, textProblem } from '../request-validation.ts';
 import type { OperationParts, OperationRequest } from '../steps/operation.ts';

@@ -2,6 +2,7 @@
 
 import { createHash, createPublicKey, type KeyObject, X509Certificate } from 'node:crypto';
 import type { Facts, JwtNotBefore } from '../../../policy/decision.ts';
+import { jwkOfPublicKey } from '../../base/jwk.ts';
 import { timeUnitProblem } from '../../identity/jwt/numeric-date.ts';
 import {
   isJsonObject,
@@ -9,7 +10,6 @@ import {
   type JsonValue,
   parseStrictJson,
 } from '../../identity/jwt/strict-json.ts';
-import { jwkOfPublicKey } from '../../proto/jwk.ts';
 import type { BuiltContent, SigningKey, TypedRequest } from '../typed-request.ts';
 import { factsOf, frozen } from './facts.ts';
 import { invalid } from './invalid.ts';

@@ -1,7 +1,7 @@
 import protobuf from 'protobufjs';
 import descriptorSchema from 'protobufjs/google/protobuf/descriptor.json' with { type: 'json' };
 import { expect, it } from 'vitest';
-import type { ListenerRole } from '../methods.ts';
+import type { ListenerRole } from '../../base/methods.ts';
 import { reflect } from './reflection.ts';
 
 const FIELDS = { filename: 3, symbol: 4, extension: 5, list: 7 } as const;

@@ -1,8 +1,8 @@
 /** Implements gRPC server reflection, which describes a listener's own services to tools such as grpcurl. */
 
 import protobuf from 'protobufjs';
+import { type ListenerRole, methodsOf } from '../../base/methods.ts';
 import { allDefinitions } from '../definitions.ts';
-import { type ListenerRole, methodsOf } from '../methods.ts';
 import { describeFiles, type ProtoFile } from './descriptors.ts';
 
 /** The fields of `grpc.reflection.v1` that are used here. `v1alpha` has the same. */

@@ -3,10 +3,10 @@
 import { z } from 'zod';
 import type { BrokerEvidenceSource } from '../../api/control/audit/broker-attestation-service.ts';
 import { commandName } from '../../base/command-hint.ts';
+import { HARDWARE_KINDS } from '../../base/hardware-kinds.ts';
 import { path, program } from '../../common/config/paths.ts';
 import * as rules from '../../common/config/security-rules.ts';
 import { group, LIVE, setting } from '../../common/config/setting.ts';
-import { HARDWARE_KINDS } from '../../proto/hardware-kinds.ts';
 
 const evidence = group({
   from: setting(z.enum(['tpm', 'command']), {

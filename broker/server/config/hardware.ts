@@ -2,6 +2,7 @@
 
 import { z } from 'zod';
 import { quoteSource } from '../../../policy/source/source-issue.ts';
+import { HARDWARE_KINDS } from '../../base/hardware-kinds.ts';
 import type { FileFinding, Findings } from '../../common/config/file-checks.ts';
 import { path } from '../../common/config/paths.ts';
 import * as rules from '../../common/config/security-rules.ts';
@@ -11,7 +12,6 @@ import { claimNames, PINS, SNP_HEX_DIGITS, SNP_PLATFORM_FLAGS } from '../../iden
 import { checkIdTemplate, fillTemplate, templatesOverlap } from '../../identity/oidc/id-template.ts';
 import type { Issuer } from '../../identity/oidc/issuer.ts';
 import { isDefaultMeasurement } from '../../proto/default-measurements.ts';
-import { HARDWARE_KINDS } from '../../proto/hardware-kinds.ts';
 
 /** Every status that Intel defines, except `Revoked`. */
 const TCB_STATUSES = [

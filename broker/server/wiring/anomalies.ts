@@ -2,6 +2,7 @@
 
 import { hostOfPeer } from '../../../policy/names/peer-address.ts';
 import { claimDimension } from '../../audit/query/dimensions.ts';
+import { isHardware } from '../../base/hardware-kinds.ts';
 import { statePath } from '../../common/state-files/names.ts';
 import type { Caller } from '../../identity/caller.ts';
 import { ORIGIN_ISSUER } from '../../identity/origin.ts';
@@ -12,7 +13,6 @@ import { AnomalyMonitor, loadDetectorCode, needsDetector } from '../../incident/
 import { type FindingRecord, scopedKeyOf } from '../../incident/findings/records.ts';
 import { WrongNetworkAlerts } from '../../incident/findings/wrong-networks.ts';
 import { throttle } from '../../keyuse/enforcement/rate-limits/throttle.ts';
-import { isHardware } from '../../proto/hardware-kinds.ts';
 import { evidenceSources } from './evidence-sources.ts';
 import type { Feature } from './feature.ts';
 import type { BrokerComponents } from './parts.ts';

@@ -3,13 +3,13 @@
 import { hostname } from 'node:os';
 import type { Signal } from '../../api/egress/otlp-protocol.ts';
 import { OtlpQueue } from '../../api/egress/parent/otlp-queue.ts';
+import type { Method } from '../../base/methods.ts';
 import type { Alarm } from '../../common/alarms/alarm.ts';
 import type { Log } from '../../common/telemetry/log.ts';
 import type { RequestTrace, TraceContext, Tracer } from '../../common/telemetry/traces/request-trace.ts';
 import { Sampler, type Sampling } from '../../common/telemetry/traces/sampler.ts';
 import { SpanBatch } from '../../common/telemetry/traces/span-batch.ts';
 import { VERSION } from '../../common/telemetry/version.ts';
-import type { Method } from '../../proto/methods.ts';
 import { waitAtMost } from '../process/timeout.ts';
 import type { ConfigReloader } from '../reload/config-reloader.ts';
 import type { EgressReloader } from '../reload/egress-reloader.ts';

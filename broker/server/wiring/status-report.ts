@@ -3,10 +3,10 @@
 import { getFips } from 'node:crypto';
 import type { Gateway } from '../../api/gateway/parent/gateway-supervisor.ts';
 import { REFUSALS } from '../../api/gateway/protocol.ts';
+import type { KeyUseMethod } from '../../base/methods.ts';
 import { type Alarm, needsPerson, warningsOf, worstFirst } from '../../common/alarms/alarm.ts';
 import { VERSION } from '../../common/telemetry/version.ts';
 import { exactly, type ResponseOf } from '../../proto/message-types.ts';
-import type { KeyUseMethod } from '../../proto/methods.ts';
 import { AlarmCollector } from '../status/alarm-collector.ts';
 import type { ClusterStatus } from '../status/cluster-status.ts';
 import { alarmSources } from './alarm-sources.ts';

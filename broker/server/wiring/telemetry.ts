@@ -1,8 +1,8 @@
 /** Plugs in the export of traces and metrics over OTLP. */
 
+import type { Method } from '../../base/methods.ts';
 import { optionalCode } from '../../common/optional-code.ts';
 import type { RequestTrace, TraceContext, Tracer } from '../../common/telemetry/traces/request-trace.ts';
-import type { Method } from '../../proto/methods.ts';
 import type { Feature } from './feature.ts';
 import type { OtlpExporter } from './otlp-exporter.ts';
 import type { BrokerComponents } from './parts.ts';

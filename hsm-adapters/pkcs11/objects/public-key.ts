@@ -1,7 +1,7 @@
 /** Converts public keys between PKCS#11 attributes and SubjectPublicKeyInfo. */
 
 import crypto from 'node:crypto';
-import { jwkOfPublicKey, publicKeyOfJwk } from '../../../broker/proto/jwk.ts';
+import { jwkOfPublicKey, publicKeyOfJwk } from '../../../broker/base/jwk.ts';
 import {
   CURVE_FACTS,
   CURVES,

@@ -7,7 +7,7 @@ import { globSync, readFileSync } from 'node:fs';
 import { basename, join } from 'node:path';
 import { afterAll, afterEach, beforeAll, describe, expect, it, vi } from 'vitest';
 import { DEFAULT_LIMITS } from '../../../broker/approvals/approval-service.ts';
-import { CONTROL_TRAITS, methodsWith } from '../../../broker/proto/methods.ts';
+import { CONTROL_TRAITS, methodsWith } from '../../../broker/base/methods.ts';
 import type { Core } from '../../../broker/server/wiring/core.ts';
 import { INHERITS_FROM } from '../../../policy/load/lifecycle-guards.ts';
 import { CALLER, GovernedBroker } from './governed-broker.ts';

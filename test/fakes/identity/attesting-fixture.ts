@@ -5,6 +5,7 @@ import { operatorHandlers } from '../../../broker/api/operator-service.ts';
 import { Router } from '../../../broker/api/wire/router.ts';
 import { keyUseHandlers } from '../../../broker/api/workload/key-use-service.ts';
 import { EvidenceStore } from '../../../broker/audit/write/evidence-store.ts';
+import { METHODS, type Method } from '../../../broker/base/methods.ts';
 import { unaryProof } from '../../../broker/client/proof/make-proof.ts';
 import { Failure } from '../../../broker/common/errors/failure.ts';
 import type { Caller, ConnectedPeer } from '../../../broker/identity/caller.ts';
@@ -17,7 +18,6 @@ import { trustBundleFromPem } from '../../../broker/identity/x509/trust-bundle.t
 import { verifyX509Svid } from '../../../broker/identity/x509/x509-svid.ts';
 import { codec } from '../../../broker/proto/codec.ts';
 import { attestSigningInput, signWithKey } from '../../../broker/proto/key-signature.ts';
-import { METHODS, type Method } from '../../../broker/proto/methods.ts';
 import { addressCheck } from '../../../broker/server/wiring/anomalies.ts';
 import { type AttestationComponents, openAttestation } from '../../../broker/server/wiring/attestation.ts';
 import type { StateStore } from '../../../broker/state/sqlite/database.ts';

@@ -8,7 +8,7 @@ import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
 import { type handleBidiStreamingCall, type handleUnaryCall, Server, ServerCredentials } from '@grpc/grpc-js';
-import { METHODS } from '../../../broker/proto/methods.ts';
+import { METHODS } from '../../../broker/base/methods.ts';
 import { type At, rawCall, rawClient } from '../instance/instance-clients.ts';
 
 export interface SeenCall {

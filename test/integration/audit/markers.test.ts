@@ -4,8 +4,8 @@ import { hash } from 'node:crypto';
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, beforeAll, expect, it, vi } from 'vitest';
+import { methodsOf } from '../../../broker/base/methods.ts';
 import { codec, declaredMethods } from '../../../broker/proto/codec.ts';
-import { methodsOf } from '../../../broker/proto/methods.ts';
 import { OPERATIONS } from '../../../policy/operations.ts';
 import { type RunningInstance, startInstance } from '../../fakes/instance/instance.ts';
 import {

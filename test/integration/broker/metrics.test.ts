@@ -2,7 +2,7 @@ import { X509Certificate } from 'node:crypto';
 import { appendFile, readFile, stat, statfs } from 'node:fs/promises';
 import { join } from 'node:path';
 import { afterAll, beforeAll, expect, it } from 'vitest';
-import { METHODS } from '../../../broker/proto/methods.ts';
+import { METHODS } from '../../../broker/base/methods.ts';
 import { REASONS } from '../../../broker/proto/reasons.ts';
 import { type RunningInstance, startInstance } from '../../fakes/instance/instance.ts';
 import { operator, rawCall, rawClient, refusal, workload } from '../../fakes/instance/instance-clients.ts';

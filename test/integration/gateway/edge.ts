@@ -21,7 +21,7 @@ import type {
   RefusedClient,
   RefusedPeer,
 } from '../../../broker/api/gateway/protocol.ts';
-import { METHODS, type Method } from '../../../broker/proto/methods.ts';
+import { METHODS, type Method } from '../../../broker/base/methods.ts';
 import { roleUsers, treeRoot } from '../../../hsm-adapters/processes/isolation.ts';
 import { createTestPki, type IssuedSvid, type TestPki } from '../../fakes/pki.ts';
 

@@ -1,5 +1,5 @@
 import { expect, it } from 'vitest';
-import { METHODS } from '../../../broker/proto/methods.ts';
+import { METHODS } from '../../../broker/base/methods.ts';
 import { ADMINISTRATOR_METHODS, ROLE_METHODS } from '../../../policy/schema/vocabulary.ts';
 
 it('a policy role can grant exactly the Admin, Audit and approval management methods of the API, except those for administrators', () => {

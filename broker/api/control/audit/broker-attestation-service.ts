@@ -2,6 +2,7 @@
 
 import { hash } from 'node:crypto';
 import { leafHash } from '../../../audit/tlog/hash.ts';
+import type { HardwareKind } from '../../../base/hardware-kinds.ts';
 import { SerialWork } from '../../../base/serial-work.ts';
 import { messageOf } from '../../../base/unknown.ts';
 import type { TpmOptions } from '../../../client/identity/tpm.ts';
@@ -9,7 +10,6 @@ import { Failure } from '../../../common/errors/failure.ts';
 import { optionalCode } from '../../../common/optional-code.ts';
 import { BROKER_NONCE_BYTES, brokerBinding, tlsKeyDigest } from '../../../proto/broker-evidence.ts';
 import type { AttestBrokerRequest__Output as Request } from '../../../proto/gen/lastmile/v1/AttestBrokerRequest.ts';
-import type { HardwareKind } from '../../../proto/hardware-kinds.ts';
 import { withCallSignal } from '../../wire/call-signal.ts';
 import type { AuditServices } from '../audit-service.ts';
 import type { OperatorMethods } from '../operator-methods.ts';

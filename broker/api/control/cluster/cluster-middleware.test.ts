@@ -1,9 +1,9 @@
 import { beforeEach, expect, test } from 'vitest';
 import { callerOf, callFor } from '../../../../test/fakes/key-use/key-use-fixture.ts';
+import { METHODS } from '../../../base/methods.ts';
 import { Failure } from '../../../common/errors/failure.ts';
 import { codec } from '../../../proto/codec.ts';
 import type { Confirmed__Output } from '../../../proto/gen/lastmile/v1/Confirmed.ts';
-import { METHODS } from '../../../proto/methods.ts';
 import type { Peer } from '../../../state/cluster/cluster.ts';
 import { freshnessOf } from '../../../state/cluster/freshness.ts';
 import { clusterMiddleware } from './cluster-middleware.ts';

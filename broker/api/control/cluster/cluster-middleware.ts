@@ -1,5 +1,6 @@
 /** Wraps a cluster's control methods to enforce the grace period, explain database errors and list confirmations. */
 
+import type { Method } from '../../../base/methods.ts';
 import { Failure } from '../../../common/errors/failure.ts';
 import type { Caller } from '../../../identity/caller.ts';
 import type { CallerValidator } from '../../../identity/caller-validator.ts';
@@ -7,7 +8,6 @@ import type { Call } from '../../../keyuse/idempotency/call.ts';
 import { codec } from '../../../proto/codec.ts';
 import type { Confirmed } from '../../../proto/gen/lastmile/v1/Confirmed.ts';
 import type { UnconfirmedBroker } from '../../../proto/gen/lastmile/v1/UnconfirmedBroker.ts';
-import type { Method } from '../../../proto/methods.ts';
 import { type Cluster, type Peer, UNCOMPARED } from '../../../state/cluster/cluster.ts';
 import { type Freshness, staleReplicaFailure } from '../../../state/cluster/freshness.ts';
 import type { Handler } from '../../wire/handler.ts';

@@ -1,6 +1,6 @@
 /** Derives how a cluster handles a control method from its `effect` in the method table. */
 
-import { CONTROL_TRAITS, type Method } from '../../../proto/methods.ts';
+import { CONTROL_TRAITS, type Method } from '../../../base/methods.ts';
 
 interface Effect {
   /** It changes replicated state, so the response waits for the other brokers and lists them. */

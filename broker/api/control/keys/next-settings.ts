@@ -3,6 +3,7 @@
 import { canonicalAlgorithmName } from '../../../../hsm-adapters/algorithms.ts';
 import type { PolicySet } from '../../../../policy/decision.ts';
 import { lastmile } from '../../../base/command-hint.ts';
+import { WITH_KEY_CHANGES } from '../../../base/methods.ts';
 import { Failure } from '../../../common/errors/failure.ts';
 import type { KeyConsumers } from '../../../keys/consumers/key-consumers.ts';
 import type { KeyAdministration } from '../../../keys/key-administration.ts';
@@ -19,7 +20,6 @@ import type { TokenKeys } from '../../../keys/token-keys.ts';
 import { soleToken } from '../../../keys/tokens-for-key.ts';
 import type { TypedKeys } from '../../../keys/typed-keys.ts';
 import type { RotateKeyRequest__Output } from '../../../proto/gen/lastmile/v1/RotateKeyRequest.ts';
-import { WITH_KEY_CHANGES } from '../../../proto/methods.ts';
 import type { KeyChanges } from '../../../state/tables/rotation-rows.ts';
 import { truncateForAudit } from '../free-text.ts';
 import { operatorOf, type Permission } from '../operator-methods.ts';

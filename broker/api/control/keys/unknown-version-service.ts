@@ -4,6 +4,7 @@ import { isKeyName } from '../../../../policy/names/key-name.ts';
 import type { Clearance } from '../../../approvals/governed-change.ts';
 import type { AddAuditDetail } from '../../../audit/entry/audited-change.ts';
 import { commandName } from '../../../base/command-hint.ts';
+import { MAX_UNKNOWN_OBJECTS } from '../../../base/methods.ts';
 import { Failure } from '../../../common/errors/failure.ts';
 import { sha256Text } from '../../../keys/algorithms.ts';
 import { type KeyVersion, settingsOf } from '../../../keys/key-catalog.ts';
@@ -13,7 +14,6 @@ import type { UnknownObject, UnknownVersions } from '../../../keys/unknown/unkno
 import { guessCounterOf } from '../../../keyuse/enforcement/guess-counter.ts';
 import type { AdoptUnknownVersionsRequest__Output } from '../../../proto/gen/lastmile/v1/AdoptUnknownVersionsRequest.ts';
 import type { DismissUnknownVersionsRequest__Output } from '../../../proto/gen/lastmile/v1/DismissUnknownVersionsRequest.ts';
-import { MAX_UNKNOWN_OBJECTS } from '../../../proto/methods.ts';
 import type { Port } from '../../../state/sqlite/port.ts';
 import type { BudgetRows } from '../../../state/tables/budget-rows.ts';
 import type { Dismissals } from '../../../state/tables/object-dismissals.ts';

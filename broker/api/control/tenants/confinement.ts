@@ -9,12 +9,12 @@ import { isKeyName } from '../../../../policy/names/key-name.ts';
 import { matchesPattern, parseSpiffeIdPattern, spiffeIdSegments } from '../../../../policy/rule/pattern.ts';
 import { spiffeIdOrUndefined } from '../../../../policy/rule/scope.ts';
 import { isIdOf, isWithin, type Tenant } from '../../../../policy/tenant.ts';
+import { CONTROL_TRAITS, type ControlMethod } from '../../../base/methods.ts';
 import { Failure } from '../../../common/errors/failure.ts';
 import type { KeyCatalog } from '../../../keys/key-catalog.ts';
 import type { FreezeRequest__Output } from '../../../proto/gen/lastmile/v1/FreezeRequest.ts';
 import type { RevokeCertificatesRequest__Output } from '../../../proto/gen/lastmile/v1/RevokeCertificatesRequest.ts';
 import type { ResponseOf } from '../../../proto/message-types.ts';
-import { CONTROL_TRAITS, type ControlMethod } from '../../../proto/methods.ts';
 import type { Freezes } from '../../../state/freezes.ts';
 
 export interface ConfinementServices {

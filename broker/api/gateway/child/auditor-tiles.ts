@@ -3,7 +3,7 @@
 import type { ServerHttp2Stream } from 'node:http2';
 import { status } from '@grpc/grpc-js';
 import protobuf from 'protobufjs/minimal.js';
-import { METHODS } from '../../../proto/methods.ts';
+import { METHODS } from '../../../base/methods.ts';
 import { logFileHeaders } from '../protocol.ts';
 import type { IncomingStream } from './incoming-streams.ts';
 import type { Listener } from './listener.ts';

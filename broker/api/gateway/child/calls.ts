@@ -9,8 +9,8 @@ import {
 import { type FrameChannel, TIMED } from '../../../../hsm-adapters/processes/frame-channel.ts';
 import { InFlightRequests } from '../../../../hsm-adapters/processes/in-flight-requests.ts';
 import { countLargeBuffer, discard } from '../../../../hsm-adapters/processes/memory-tuning.ts';
+import type { Method } from '../../../base/methods.ts';
 import { FairQueue } from '../../../common/fair-queue.ts';
-import type { Method } from '../../../proto/methods.ts';
 import {
   clientOf,
   FAILURE_HEADER_BYTES,

@@ -8,7 +8,7 @@ import {
   readChildArguments,
 } from '../../../../hsm-adapters/processes/child-side.ts';
 import { PLACES } from '../../../../policy/names/share.ts';
-import { methodsOf } from '../../../proto/methods.ts';
+import { methodsOf } from '../../../base/methods.ts';
 import {
   type GatewayConfiguration,
   GatewayFrame,

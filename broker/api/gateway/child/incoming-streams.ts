@@ -3,7 +3,7 @@
 import { subscribe } from 'node:diagnostics_channel';
 import type { IncomingHttpHeaders, ServerHttp2Session, ServerHttp2Stream } from 'node:http2';
 import { Duplex } from 'node:stream';
-import { maxDeadlineOf } from '../../../proto/methods.ts';
+import { maxDeadlineOf } from '../../../base/methods.ts';
 import { LOG_PREFIX } from '../protocol.ts';
 
 /** How long a client may keep its request open after the response is sent. */

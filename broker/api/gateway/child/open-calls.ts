@@ -3,7 +3,7 @@
 import type { Writable } from 'node:stream';
 import { Metadata, status } from '@grpc/grpc-js';
 import { MAX_FRAME_BYTES } from '../../../../hsm-adapters/processes/frame-channel.ts';
-import { type Method, maxDeadlineOf } from '../../../proto/methods.ts';
+import { type Method, maxDeadlineOf } from '../../../base/methods.ts';
 import { type GatewayConfiguration, MAX_REQUEST_PREFIX_BYTES } from '../protocol.ts';
 import { type IncomingStream, LengthPrefixParser } from './incoming-streams.ts';
 import type { Connection } from './listener.ts';

@@ -2,7 +2,7 @@
 
 import { Metadata, type ServerInterceptingCallInterface } from '@grpc/grpc-js';
 import type { FrameChannel } from '../../../../hsm-adapters/processes/frame-channel.ts';
-import type { Method } from '../../../proto/methods.ts';
+import type { Method } from '../../../base/methods.ts';
 import { GatewayFrame, type ShedReason } from '../protocol.ts';
 
 export type Transport = Pick<

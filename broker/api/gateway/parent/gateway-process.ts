@@ -4,8 +4,8 @@ import { TIMED } from '../../../../hsm-adapters/processes/frame-channel.ts';
 import { gatewayFlags } from '../../../../hsm-adapters/processes/isolation.ts';
 import { TransientMap } from '../../../../hsm-adapters/processes/transient-map.ts';
 import { PLACES, type Place } from '../../../../policy/names/share.ts';
+import { type Method, maxDeadlineOf, methodByNumber, methodsOf } from '../../../base/methods.ts';
 import type { RequestTrace } from '../../../common/telemetry/traces/request-trace.ts';
-import { type Method, maxDeadlineOf, methodByNumber, methodsOf } from '../../../proto/methods.ts';
 import {
   ARRIVAL_BYTES,
   clientOf,

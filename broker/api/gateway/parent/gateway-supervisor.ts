@@ -2,10 +2,10 @@
 
 import type { ChildUser, RestartPolicy } from '../../../../hsm-adapters/processes/child-process.ts';
 import type { Place } from '../../../../policy/names/share.ts';
+import type { Method } from '../../../base/methods.ts';
 import type { ListenAddress } from '../../../common/config/values.ts';
 import type { Log } from '../../../common/telemetry/log.ts';
 import type { RequestTrace } from '../../../common/telemetry/traces/request-trace.ts';
-import type { Method } from '../../../proto/methods.ts';
 import type { PageCall, PageResponse } from '../../../proto/page-calls.ts';
 import type {
   GatewayConfiguration,

@@ -1,6 +1,6 @@
 import { expect, it } from 'vitest';
+import { METHODS } from '../../../base/methods.ts';
 import { RequestTrace } from '../../../common/telemetry/traces/request-trace.ts';
-import { METHODS } from '../../../proto/methods.ts';
 import { PendingTraces } from './pending-traces.ts';
 
 it("ends each request's trace once and limits open traces, even if the gateway confirms the response twice or never", () => {

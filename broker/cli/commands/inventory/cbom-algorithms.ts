@@ -1,6 +1,6 @@
 /** Classifies the algorithms of keys and of certificates' signatures for a CBOM. */
 
-import type { AlgorithmWith } from '../../../proto/algorithms.ts';
+import type { AlgorithmWith } from '../../../base/algorithms.ts';
 
 const PKCS1 = '1.2.840.113549.1.1';
 const NIST = '2.16.840.1.101.3.4';

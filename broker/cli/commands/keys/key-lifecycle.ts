@@ -3,9 +3,9 @@
 import type { Command } from 'commander';
 import { claimOf, verdictOf } from '../../../audit/history/verdict.ts';
 import { lastmile } from '../../../base/command-hint.ts';
+import type { AdminMethod } from '../../../base/methods.ts';
+import { KEY_GENERATION_SECONDS } from '../../../base/methods.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
-import type { AdminMethod } from '../../../proto/methods.ts';
-import { KEY_GENERATION_SECONDS } from '../../../proto/methods.ts';
 import { requireComplete } from '../../investigation/query/gap-output.ts';
 import { ALSO, LIVE_HISTORY, withHistory } from '../../investigation/query/open-history.ts';
 import { CONTROL } from '../../runner/connections.ts';

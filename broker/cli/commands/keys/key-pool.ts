@@ -10,10 +10,10 @@ import {
   poolKeyName,
   poolKeyType,
 } from '../../../../policy/names/pool-key-name.ts';
+import { KEY_GENERATION_SECONDS } from '../../../base/methods.ts';
 import type { ControlClient } from '../../../client/control-client.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import type { PoolKeyStatus__Output } from '../../../proto/gen/lastmile/v1/PoolKeyStatus.ts';
-import { KEY_GENERATION_SECONDS } from '../../../proto/methods.ts';
 import { collect, positiveInteger } from '../../input/arguments.ts';
 import { CONTROL } from '../../runner/connections.ts';
 import { commandsOf } from '../../runner/runner.ts';

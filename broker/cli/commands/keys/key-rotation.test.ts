@@ -1,6 +1,6 @@
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { CommandLine } from '../../../../test/fakes/commands/command-line.ts';
-import { WITH_KEY_CHANGES } from '../../../proto/methods.ts';
+import { WITH_KEY_CHANGES } from '../../../base/methods.ts';
 
 let shell: CommandLine;
 beforeAll(async () => {

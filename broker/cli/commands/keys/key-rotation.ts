@@ -2,10 +2,10 @@
 
 import type { Command } from 'commander';
 import { commandName, lastmile } from '../../../base/command-hint.ts';
+import { KEY_GENERATION_SECONDS } from '../../../base/methods.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import { formatTime } from '../../../evidence/document/format.ts';
 import type { Rotation__Output } from '../../../proto/gen/lastmile/v1/Rotation.ts';
-import { KEY_GENERATION_SECONDS } from '../../../proto/methods.ts';
 import { CONTROL } from '../../runner/connections.ts';
 import { changeEach, EACH_OUTCOME } from '../../runner/each-subject.ts';
 import { commandsOf } from '../../runner/runner.ts';

@@ -1,9 +1,9 @@
 /** Defines the settings that `keys create` chooses and a rotation changes, and reports where the key was placed. */
 
 import { lastmile } from '../../../base/command-hint.ts';
+import { WITH_KEY_CHANGES } from '../../../base/methods.ts';
 import type { KeyVersion__Output } from '../../../proto/gen/lastmile/v1/KeyVersion.ts';
 import type { RotateKeyRequest } from '../../../proto/gen/lastmile/v1/RotateKeyRequest.ts';
-import { WITH_KEY_CHANGES } from '../../../proto/methods.ts';
 import { collect, positiveInteger } from '../../input/arguments.ts';
 import type { CliContext } from '../../shared/context.ts';
 import type { FlagsOf } from '../../shared/options.ts';

@@ -3,11 +3,11 @@
 import type { Command } from 'commander';
 import { isLogKeyName } from '../../../../policy/names/key-name.ts';
 import { lastmile } from '../../../base/command-hint.ts';
+import { MAX_UNKNOWN_OBJECTS } from '../../../base/methods.ts';
 import type { ControlClient } from '../../../client/control-client.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import type { AdoptUnknownVersionsResponse__Output as Adopted } from '../../../proto/gen/lastmile/v1/AdoptUnknownVersionsResponse.ts';
 import type { ListUnknownVersionsResponse__Output as Listing } from '../../../proto/gen/lastmile/v1/ListUnknownVersionsResponse.ts';
-import { MAX_UNKNOWN_OBJECTS } from '../../../proto/methods.ts';
 import { CONTROL } from '../../runner/connections.ts';
 import { changeEach, EACH_OUTCOME, type Outcomes } from '../../runner/each-subject.ts';
 import { commandsOf, type Input } from '../../runner/runner.ts';

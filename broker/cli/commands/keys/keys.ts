@@ -3,12 +3,12 @@
 import { createPublicKey } from 'node:crypto';
 import type { Command } from 'commander';
 import { lastmile } from '../../../base/command-hint.ts';
+import { KEY_GENERATION_SECONDS } from '../../../base/methods.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import { currentText, currentVersion } from '../../../keys/current-version.ts';
 import type { ImportKeyRequest } from '../../../proto/gen/lastmile/v1/ImportKeyRequest.ts';
 import type { KeyVersion__Output } from '../../../proto/gen/lastmile/v1/KeyVersion.ts';
 import type { Replica__Output } from '../../../proto/gen/lastmile/v1/Replica.ts';
-import { KEY_GENERATION_SECONDS } from '../../../proto/methods.ts';
 import { collect } from '../../input/arguments.ts';
 import { readBinaryFile } from '../../input/binary-input.ts';
 import { readPemArgument } from '../../input/files.ts';

@@ -1,10 +1,10 @@
 /** Sends the requests of `re-encrypt`, and checks or adds the encryption context of Lastmile's own ciphertexts. */
 
+import { nonEmptyContext } from '../../../base/context-limits.ts';
 import type { LastmileClient, ReEncryptInput } from '../../../client/client.ts';
 import type { ReaderSettings } from '../../../client/envelope/settings.ts';
 import { LastmileError } from '../../../client/transport/errors.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
-import { nonEmptyContext } from '../../../proto/context-limits.ts';
 import { followUp } from '../../input/data-key.ts';
 import type { EncryptionFlags, RawFlags } from '../../input/encryption-options.ts';
 import { callWithApproval, type KeyUseRequestFlags } from '../../input/request-options.ts';

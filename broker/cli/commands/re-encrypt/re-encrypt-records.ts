@@ -2,6 +2,7 @@
 
 import { Readable } from 'node:stream';
 import { buffer as toBuffer } from 'node:stream/consumers';
+import { nonEmptyContext } from '../../../base/context-limits.ts';
 import type { DecryptInput } from '../../../client/client.ts';
 import { ByteSource } from '../../../client/envelope/byte-source.ts';
 import { assertAccepted, readHeader, rewrappedHeader } from '../../../client/envelope/envelope.ts';
@@ -24,7 +25,6 @@ import {
 } from '../../../common/records/record-lines.ts';
 import { splitLines } from '../../../common/text/read-lines.ts';
 import { parseCiphertext, TAG_BYTES } from '../../../keys/ciphertext.ts';
-import { nonEmptyContext } from '../../../proto/context-limits.ts';
 import { authenticatedFields, rawFields } from '../../input/encryption-options.ts';
 import { failureReportOf, formatReport } from '../../shared/failure.ts';
 import { printableJson, write } from '../../shared/output.ts';

@@ -3,12 +3,12 @@
 import { setTimeout as pause } from 'node:timers/promises';
 import type { Command } from 'commander';
 import { commandName, lastmile } from '../../../base/command-hint.ts';
+import { KEY_GENERATION_SECONDS } from '../../../base/methods.ts';
 import type { ControlClient } from '../../../client/control-client.ts';
 import { LastmileError } from '../../../client/transport/errors.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import type { GetReadmissionResponse__Output as Readmission } from '../../../proto/gen/lastmile/v1/GetReadmissionResponse.ts';
 import type { PossibleCopy__Output as Copy } from '../../../proto/gen/lastmile/v1/PossibleCopy.ts';
-import { KEY_GENERATION_SECONDS } from '../../../proto/methods.ts';
 import { delay } from '../../input/arguments.ts';
 import { CONTROL } from '../../runner/connections.ts';
 import { commandsOf } from '../../runner/runner.ts';

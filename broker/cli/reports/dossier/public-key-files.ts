@@ -3,12 +3,12 @@
 import { createPublicKey, type KeyObject, type webcrypto, X509Certificate } from 'node:crypto';
 import { asSshKeyLine } from '../../../../policy/load/ssh-key.ts';
 import { parseSshPublicKey } from '../../../approvals/signatures/ssh-wire.ts';
+import { publicKeyOfJwk } from '../../../base/jwk.ts';
 import { jsonMistake } from '../../../base/pasted.ts';
 import { publicKeySha256 } from '../../../common/crypto/public-key-digest.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import { parseCertificate } from '../../../evidence/key-attestation/certificate.ts';
 import { derItems, textIn } from '../../../evidence/shared/der-items.ts';
-import { publicKeyOfJwk } from '../../../proto/jwk.ts';
 import { readFileBytes } from '../../input/files.ts';
 import type { CliContext } from '../../shared/context.ts';
 import { printable } from '../../shared/output.ts';

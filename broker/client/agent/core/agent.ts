@@ -1,7 +1,7 @@
 /** Gives the agent's services one SDK client with the workload's identity, and one log. */
 
+import { CONTEXT_FIELDS, contextProblem } from '../../../base/context-limits.ts';
 import { standardError } from '../../../common/fs/standard-streams.ts';
-import { CONTEXT_FIELDS, contextProblem } from '../../../proto/context-limits.ts';
 import { awaitApproval } from '../../approval-wait.ts';
 import { type CallOptions, type ConnectOptions, LastmileClient, LastmileError } from '../../client.ts';
 import { openTransport } from '../../identity/open.ts';

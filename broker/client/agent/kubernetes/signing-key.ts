@@ -2,7 +2,7 @@
 
 import { EventEmitter, once } from 'node:events';
 import { setTimeout as delay } from 'node:timers/promises';
-import { SIGNATURE_ALGORITHMS, type SignatureAlgorithm } from '../../../proto/algorithms.ts';
+import { SIGNATURE_ALGORITHMS, type SignatureAlgorithm } from '../../../base/algorithms.ts';
 import { LastmileError, type WatchedVersion } from '../../client.ts';
 import { withinDeadline } from '../../transport/retry.ts';
 import { type Agent, describeError } from '../core/agent.ts';

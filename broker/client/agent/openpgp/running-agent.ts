@@ -1,7 +1,7 @@
 /** Sends calls through the agent of an enclosing `exec`, whose identity, context and wait then apply. */
 
 import { credentials, type ServiceError } from '@grpc/grpc-js';
-import { CONTEXT_FIELDS } from '../../../proto/context-limits.ts';
+import { CONTEXT_FIELDS } from '../../../base/context-limits.ts';
 import type { Transport } from '../../transport/transport.ts';
 import { BoundedClient } from '../../workload-api/bounded-client.ts';
 import { Agent, AgentClient, log } from '../core/agent.ts';

@@ -1,7 +1,7 @@
 /** Reads the arguments of C_GenerateKeyPair, and refuses a template that no key from a pool can honour. */
 
+import { type Algorithm, CURVE_FACTS, CURVES, type Curve } from '../../../base/algorithms.ts';
 import { CKA } from '../../../base/pkcs11-attributes.ts';
-import { type Algorithm, CURVE_FACTS, CURVES, type Curve } from '../../../proto/algorithms.ts';
 import { type AttributeValues, encodeAttributes, readEntries, type TemplateEntry } from './attributes.ts';
 import { fail } from './errors.ts';
 import { GENERATE } from './mechanisms.ts';

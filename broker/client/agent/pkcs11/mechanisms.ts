@@ -1,7 +1,7 @@
 /** Translates PKCS#11 mechanisms and their input into the broker's algorithms and digests. */
 
 import { createHash, type Hash } from 'node:crypto';
-import { algorithmWithHash, schemeOf } from '../../../proto/algorithms.ts';
+import { algorithmWithHash, schemeOf } from '../../../base/algorithms.ts';
 import { fail } from './errors.ts';
 import { EMPTY, Reader } from './wire.ts';
 

@@ -1,8 +1,8 @@
 /** Builds the PKCS#11 objects of a key version and of its certificates. */
 
 import { createHash, type KeyObject, type X509Certificate } from 'node:crypto';
+import { jwkOfPublicKey } from '../../../base/jwk.ts';
 import { derElement } from '../../../common/text/der.ts';
-import { jwkOfPublicKey } from '../../../proto/jwk.ts';
 import { type Attributes, type AttributeValues, encodeAttributes } from './attributes.ts';
 import { allowedMechanisms, type SigningKey } from './mechanisms.ts';
 import { EMPTY } from './wire.ts';

@@ -2,8 +2,8 @@
 
 import { createHash, createPublicKey, type X509Certificate } from 'node:crypto';
 import { hostname } from 'node:os';
-import { isAlgorithm, isSignatureAlgorithm, type SignatureAlgorithm } from '../../../proto/algorithms.ts';
-import { publicKeyOfJwk } from '../../../proto/jwk.ts';
+import { isAlgorithm, isSignatureAlgorithm, type SignatureAlgorithm } from '../../../base/algorithms.ts';
+import { publicKeyOfJwk } from '../../../base/jwk.ts';
 import { LastmileError, type PublicKey, type PublicKeyInput } from '../../client.ts';
 import type { Agent } from '../core/agent.ts';
 import { chainOf, fileOf, validityProblem } from './certificates.ts';

@@ -1,6 +1,6 @@
 /** Lists the versions of the keys that are named for SSH, and signs with them. */
 
-import { usesRsaKey } from '../../../proto/algorithms.ts';
+import { usesRsaKey } from '../../../base/algorithms.ts';
 import { SSH_ALGORITHMS, sshKeyBlob, sshSignatureBlob } from '../../../proto/ssh-format.ts';
 import type { WatchedKey, WatchedVersion } from '../../client.ts';
 import type { Agent } from '../core/agent.ts';

@@ -3,7 +3,7 @@
 import type { X509Certificate } from 'node:crypto';
 import { statSync } from 'node:fs';
 import { dirname } from 'node:path';
-import { publicKeyOfJwk } from '../../../proto/jwk.ts';
+import { publicKeyOfJwk } from '../../../base/jwk.ts';
 import type { SignedJwt, SignJwtInput, WatchedKey, WatchedVersion } from '../../client.ts';
 import type { Agent } from '../core/agent.ts';
 import { acknowledgeNext, lookUpKey } from '../core/key-lookup.ts';

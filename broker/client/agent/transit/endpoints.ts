@@ -8,7 +8,7 @@ import {
   schemeOf,
   signedHashOf,
   usesRsaKey,
-} from '../../../proto/algorithms.ts';
+} from '../../../base/algorithms.ts';
 import type { CallOptions, LastmileClient, LogPosition, SignInput } from '../../client.ts';
 import { isValid } from '../../verification.ts';
 import { lookUpKey } from '../core/key-lookup.ts';

@@ -1,7 +1,7 @@
 /** Serves Vault's `sign-intermediate`, through which SPIRE gets its CA certificate. */
 
 import { type KeyObject, X509Certificate } from 'node:crypto';
-import { publicKeyOfJwk } from '../../../proto/jwk.ts';
+import { publicKeyOfJwk } from '../../../base/jwk.ts';
 import type { Agent } from '../core/agent.ts';
 import { lookUpKey } from '../core/key-lookup.ts';
 import { type OptionSpec, UsageError } from '../core/settings.ts';

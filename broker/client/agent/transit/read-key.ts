@@ -1,7 +1,7 @@
 /** Describes a key and its versions in the form of Transit's "read key". */
 
-import { type Algorithm, isAlgorithm, schemeOf } from '../../../proto/algorithms.ts';
-import { publicKeyOfJwk } from '../../../proto/jwk.ts';
+import { type Algorithm, isAlgorithm, schemeOf } from '../../../base/algorithms.ts';
+import { publicKeyOfJwk } from '../../../base/jwk.ts';
 import type { WatchedKey, WatchedVersion } from '../../client.ts';
 
 /** An RSA key's type has its size instead, while its public key is listed. */

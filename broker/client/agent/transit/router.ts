@@ -2,7 +2,7 @@
 
 import { createHash } from 'node:crypto';
 import type { IncomingMessage } from 'node:http';
-import { CONTEXT_FIELDS } from '../../../proto/context-limits.ts';
+import { CONTEXT_FIELDS } from '../../../base/context-limits.ts';
 import type { CallOptions, LastmileClient } from '../../client.ts';
 import { requestIdFor } from '../../transport/transport.ts';
 import { type Agent, describeError, isLogged } from '../core/agent.ts';

@@ -1,7 +1,7 @@
 /** Records the timing of one request across gateway, broker and worker, for later conversion into spans. */
 
 import type { TokenCall, TokenTrace } from '../../../../hsm-adapters/adapter.ts';
-import type { Method } from '../../../proto/methods.ts';
+import type { Method } from '../../../base/methods.ts';
 import type { Reason } from '../../../proto/reasons.ts';
 
 /** The steps of a request in the broker. Each ends when the next begins. */

@@ -1,7 +1,7 @@
 import * as fc from 'fast-check';
 import { expect, it } from 'vitest';
 import { spansIn } from '../../../../test/integration/traces/collector.ts';
-import { METHODS } from '../../../proto/methods.ts';
+import { METHODS } from '../../../base/methods.ts';
 import { RequestTrace } from './request-trace.ts';
 import { SpanBatch } from './span-batch.ts';
 

@@ -1,6 +1,6 @@
 /** Converts request traces into spans, and batches them into one OTLP ExportTraceServiceRequest. */
 
-import type { Method } from '../../../proto/methods.ts';
+import type { Method } from '../../../base/methods.ts';
 import { VERSION } from '../version.ts';
 import {
   attributeFields,

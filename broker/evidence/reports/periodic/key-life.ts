@@ -1,6 +1,6 @@
 /** Sorts a period's changes to keys into rotations, destructions and all others, so that the report omits none. */
 
-import type { ControlMethod } from '../../../proto/methods.ts';
+import type { ControlMethod } from '../../../base/methods.ts';
 import type { ClosedPeriod } from '../../document/activity.ts';
 import { type Approved, Votes } from '../access-history/approvals.ts';
 import { rotationsIn } from '../key-changes.ts';

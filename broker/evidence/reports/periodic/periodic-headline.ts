@@ -1,8 +1,8 @@
 /** States the worst news of the periodic report's period, and whether it is contained. */
 
+import { METHODS } from '../../../base/methods.ts';
 import { concat, type Text } from '../../../common/advice.ts';
 import { KEY_FREEZE } from '../../../incident/impact/freezes.ts';
-import { METHODS } from '../../../proto/methods.ts';
 import { CUT_OFF } from '../../../state/cut-offs.ts';
 import type { ClosedPeriod } from '../../document/activity.ts';
 import {

@@ -3,10 +3,10 @@
 import { createHmac, hash, randomBytes } from 'node:crypto';
 import type { AppraisedEvidence } from '../../../../policy/names/attested.ts';
 import { parseSpiffeId } from '../../../../policy/names/spiffe-id.ts';
+import type { HardwareKind } from '../../../base/hardware-kinds.ts';
 import { Failure } from '../../../common/errors/failure.ts';
 import { isDefaultMeasurement } from '../../../proto/default-measurements.ts';
 import { evidenceBinding } from '../../../proto/hardware-evidence.ts';
-import type { HardwareKind } from '../../../proto/hardware-kinds.ts';
 import type { Reason } from '../../../proto/reasons.ts';
 import { claimNames, PINS } from '../../hardware/claims.ts';
 import { MeasuredFailure } from '../../hardware/measured-failure.ts';

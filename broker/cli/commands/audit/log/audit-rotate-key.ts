@@ -2,8 +2,8 @@
 
 import type { Command } from 'commander';
 import { commandName, lastmile } from '../../../../base/command-hint.ts';
+import { KEY_GENERATION_SECONDS } from '../../../../base/methods.ts';
 import type { Rotation__Output } from '../../../../proto/gen/lastmile/v1/Rotation.ts';
-import { KEY_GENERATION_SECONDS } from '../../../../proto/methods.ts';
 import { delay } from '../../../input/arguments.ts';
 import { CONTROL } from '../../../runner/connections.ts';
 import { commandsOf } from '../../../runner/runner.ts';

@@ -2,8 +2,8 @@
 
 import { hash, X509Certificate } from 'node:crypto';
 import type { Command } from 'commander';
+import { isHardware } from '../../../../base/hardware-kinds.ts';
 import { CliError, EXIT } from '../../../../common/errors/cli-error.ts';
-import { isHardware } from '../../../../proto/hardware-kinds.ts';
 import { CONTROL } from '../../../runner/connections.ts';
 import { commandsOf } from '../../../runner/runner.ts';
 import type { CliContext } from '../../../shared/context.ts';

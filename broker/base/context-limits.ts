@@ -1,4 +1,4 @@
-/** Defines the fields of a request context and their limits. It imports nothing, so that policy/ can use it. */
+/** Defines the fields of a request context and their limits. */
 
 export const CONTEXT_FIELDS = ['tool', 'artefact', 'reason', 'ticket'] as const;
 export type ContextField = (typeof CONTEXT_FIELDS)[number];

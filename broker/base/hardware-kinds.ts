@@ -1,4 +1,4 @@
-/** Lists the kinds of evidence that a device signs. It imports nothing, so that policy/ can use it. */
+/** Lists the kinds of evidence that a device signs. */
 
 export const HARDWARE_KINDS = ['tpm', 'nitro', 'sgx', 'tdx', 'snp'] as const;
 
