@@ -49,3 +49,18 @@ export function overrideText(rules: readonly string[]): string {
   if (rules.length === 0) return '';
   return `, with an override on the broker's host in place of the votes for ${rules.join(', ')}`;
 }
+
+/**
+ * Words the author of the activation with this `detail`.
+ * @param name replaces the author's plain name, for example with a link
+ */
+export function activationAuthor<Name = string>(
+  detail: Readonly<Record<string, unknown>>,
+  name?: Name,
+): (Name | string)[] {
+  return [
+    isAnnounced(detail) ? 'announced by ' : '',
+    name ?? authorText(authorshipOf(detail)),
+    overrideText(overriddenRules(detail)),
+  ];
+}

@@ -3,13 +3,7 @@
 import { claimSubject } from '../../../policy/names/claim-name.ts';
 import { describeDigest } from '../../audit/entry/digests.ts';
 import type { Entry } from '../../audit/entry/entry-format.ts';
-import {
-  authorshipOf,
-  authorText,
-  isAnnounced,
-  overriddenRules,
-  overrideText,
-} from '../../audit/entry/policy-author.ts';
+import { activationAuthor } from '../../audit/entry/policy-author.ts';
 import { evidenceOf, type Field, valuesOf } from '../../audit/query/dimensions.ts';
 import { logsOf } from '../../audit/query/multi-log.ts';
 import { performedText } from '../../audit/query/rejections.ts';
@@ -85,9 +79,7 @@ function fieldText(entry: Entry, name: Field, tokens: TokenNames): string {
 /** Returns the author of the policy that the entry activates, or an empty string for any other entry. */
 function policyAuthor({ kind, operation, decision, detail = {} }: Entry): string {
   const isActivation = kind === 'policy' && operation === 'activate' && decision === 'allow';
-  if (!isActivation) return '';
-  const author = authorText(authorshipOf(detail)) + overrideText(overriddenRules(detail));
-  return isAnnounced(detail) ? `announced by ${author}` : author;
+  return isActivation ? activationAuthor(detail).join('') : '';
 }
 
 /** @param more follows the caller and the key */

@@ -6,9 +6,8 @@ import type { Block, Inline } from '../../evidence/document/document.ts';
 import { viewLink, workloadLink } from '../../evidence/document/links.ts';
 import type { Freeze } from '../../evidence/impact/departures.ts';
 import {
-  containmentOfSigns,
+  containmentOfFindings,
   containmentText,
-  type Sign,
   type SubjectContainment,
   selectorOf,
 } from '../../evidence/impact/finding-containment.ts';
@@ -78,7 +77,7 @@ async function misuseAmong(
   const open = findings.filter((one) => !one.misuse && isSerious(one));
   const serious = [...confirmed.filter(isInPeriod), ...open, ...earlier];
   const byWorkload = Map.groupBy(serious, ({ workload }) => workload);
-  const verdicts = await containmentOfSigns(logs, serious.map(signOf), Date.now());
+  const verdicts = await containmentOfFindings(logs, serious, Date.now());
   return verdicts.map((one) => {
     const own = byWorkload.get(one.name)?.filter(({ firstAt }) => firstAt >= one.since) ?? [];
     return {
@@ -148,14 +147,4 @@ function titleOf({ isConfirmed, isInPeriod }: Misuse): string {
 function reportOf(one: Misuse): { readonly text: string; readonly href: string } {
   if (one.isDeniedCopy) return { text: 'Findings', href: viewLink('/findings', { since: one.since }) };
   return { text: 'Impact', href: viewLink('/impact', selectorOf(one)) };
-}
-
-function signOf({ workload, signal, leaves, firstAt, misuse = false }: Finding): Sign {
-  return {
-    subject: { kind: 'workload', name: workload },
-    signal,
-    leaves: leaves.map(Number),
-    firstAt,
-    misuse,
-  };
 }

@@ -11,10 +11,13 @@ import { keyLink, searchLink, workloadLink } from '../../evidence/document/links
 import { messageText } from '../../evidence/document/message.ts';
 import { confirmedFindings } from '../../evidence/impact/logged-findings.ts';
 import { hasAllFindings } from '../../evidence/query/findings-coverage.ts';
+import { stallOf } from '../../evidence/reports/rotation-on-time.ts';
 import { usedUpLimits, usedUpText } from '../../evidence/reports/used-up-limits.ts';
 import { someOf } from '../../evidence/shared/lists.ts';
+import { tokenProblems } from '../../evidence/shared/token-problems.ts';
 import { formatFindingId } from '../../incident/findings/finding-id.ts';
 import type { ListFindingsResponse__Output } from '../../proto/gen/lastmile/v1/ListFindingsResponse.ts';
+import type { Rotation__Output } from '../../proto/gen/lastmile/v1/Rotation.ts';
 import { accessNews } from './access-news.ts';
 import { alarmBlocks } from './alarms.ts';
 import { findingTable, markersOf } from './findings.ts';
@@ -145,12 +148,8 @@ async function tokenBlocks({ client, period }: ViewRequest): Promise<Block[]> {
     State: ({ state }) => ({ text: state, tone: TOKEN_TONES[state] ?? 'warning' }),
     Model: ({ model }) => model,
   });
-  const problems = tokens.flatMap(({ name, advice, unusableKeys }) =>
-    [advice, ...unusableKeys.map((key) => `cannot use ${key}`)]
-      .filter((text) => text !== '')
-      .map((text) => notice('warning', messageText(`${name}: ${text}`))),
-  );
-  blocks.push(...problems.slice(0, TOP));
+  const problems = tokens.flatMap((token) => tokenProblems(token, TOP).problems);
+  blocks.push(...problems.slice(0, TOP).map((text) => notice('warning', messageText(text))));
   if (problems.length > 0 || tokens.some(({ state }) => state !== 'ready'))
     blocks.push(command('List every token problem', lastmileLine`tokens list`));
   return blocks;
@@ -161,16 +160,18 @@ async function rotationBlocks({ client }: ViewRequest): Promise<Block[]> {
   const blocks = part.table(rotations, 'No rotation is under way.', {
     Key: ({ key }) => keyLink(key),
     'Next step': ({ step }) => step,
-    Due: ({ paused, problem, awaited, dueAt }) => {
-      if (paused) return { text: 'paused', tone: 'warning' };
-      return problem
-        ? [{ text: 'blocked', tone: 'bad' }, ' ', messageText(problem)]
-        : awaited || formatTime(dueAt);
-    },
+    Due: dueCell,
   });
   for (const { key } of rotations.filter(({ paused }) => paused).slice(0, TOP))
     blocks.push(
       command(`Resume the rotation of ${key}`, lastmileLine`keys rotation resume ${key} --reason '…'`),
     );
   return blocks;
+}
+
+function dueCell(rotation: Rotation__Output): Inline {
+  const stall = stallOf(rotation);
+  if (stall === 'paused') return { text: stall, tone: 'warning' };
+  if (stall === 'blocked') return [{ text: stall, tone: 'bad' }, ' ', messageText(rotation.problem)];
+  return rotation.awaited || formatTime(rotation.dueAt);
 }

@@ -17,14 +17,19 @@ import { windowBefore } from './theft-window.ts';
 /** Each assessment searches the logs several times. Misuse that is closed and contained does not count. */
 const MAX_UNFINISHED = 10;
 
-export interface Sign {
-  readonly subject: Pick<Suspect, 'kind' | 'name'>;
+interface Finding {
+  readonly id: string;
+  readonly workload?: string | undefined;
   readonly signal: string;
   /** The entries that the finding cites. */
   readonly leaves: readonly number[];
   readonly firstAt: string;
   /** True if it was acknowledged as misuse. */
   readonly misuse?: boolean;
+}
+
+interface Sign extends Omit<Finding, 'id' | 'workload'> {
+  readonly subject: Pick<Suspect, 'kind' | 'name'>;
 }
 
 export interface SubjectContainment extends Containment, Pick<Suspect, 'kind' | 'name'> {
@@ -48,11 +53,12 @@ const NOT_ASSESSED: Containment = {
 const NO_OTHER_CREDENTIAL = 'This assumes that the thief has no other credential of the workload.';
 
 /** Returns one verdict for each subject, as of `now`. */
-export async function containmentOfSigns(
+export async function containmentOfFindings(
   logs: readonly NamedLog[],
-  signs: readonly Sign[],
+  findings: readonly Finding[],
   now: number,
 ): Promise<SubjectContainment[]> {
+  const signs = findings.map(signOf);
   const verdicts: SubjectContainment[] = [];
   let unfinished = 0;
   for (const own of Map.groupBy(signs, ({ subject }) => `${subject.kind} ${subject.name}`).values()) {
@@ -67,6 +73,12 @@ export async function containmentOfSigns(
     verdicts.push(one);
   }
   return verdicts;
+}
+
+/** A reconciliation finding has the id `token NAME`, and no workload. */
+function signOf({ id, workload, signal, leaves, firstAt, misuse = false }: Finding): Sign {
+  if (workload) return { subject: { kind: 'workload', name: workload }, signal, leaves, firstAt, misuse };
+  return { subject: { kind: 'token', name: id.slice('token '.length) }, signal, leaves, firstAt };
 }
 
 async function containmentOfSubject(

@@ -1,12 +1,6 @@
 /** Builds the sections, tables and citations that all reports share. */
 
-import {
-  authorshipOf,
-  authorText,
-  isAnnounced,
-  overriddenRules,
-  overrideText,
-} from '../../audit/entry/policy-author.ts';
+import { activationAuthor, authorshipOf, authorText, isAnnounced } from '../../audit/entry/policy-author.ts';
 import { advice, mention } from '../../common/advice.ts';
 import { code, notice, paragraph } from '../document/builders.ts';
 import type { Block, Inline, Section } from '../document/document.ts';
@@ -37,10 +31,7 @@ export function actor(change: Change): Inline {
 }
 
 function policyAuthor({ by, detail, proposedBy }: Change): Inline {
-  const name = by === 'lastmile' ? authorText(authorshipOf(detail)) : code(by);
-  const claimed = isAnnounced(detail) ? ['announced by ', name] : name;
-  const override = overrideText(overriddenRules(detail));
-  const author = override === '' ? claimed : [claimed, override];
+  const author = activationAuthor(detail, by === 'lastmile' ? undefined : code(by));
   if (proposedBy === undefined) return author;
   return proposedBy === by ? [author, ', who proposed it'] : [author, ', proposed by ', code(proposedBy)];
 }

@@ -15,7 +15,7 @@ import { formatTime } from '../document/format.ts';
 import { activePolicy } from '../query/active-policy.ts';
 import { isDenial } from '../shared/denied-request.ts';
 import { changesOf, type Logs, unlessDenied } from './log-records.ts';
-import { isRotationOnTime } from './rotation-on-time.ts';
+import { isRotationOnTime, stallOf } from './rotation-on-time.ts';
 
 /** As in automatic rotation, these do not count against `afterUses`. */
 const UNCOUNTED = [...operationsReturning('verdict', 'plaintext'), 'sign-csr', 'sign-crl'];
@@ -44,10 +44,10 @@ export async function overdueRotations(
     .catch(unlessDenied(gaps, 'Admin.ListRotations', 'paused and blocked rotations'));
   const stalled =
     listed?.rotations
-      .filter(({ paused, problem }) => paused || problem)
+      .filter((one) => stallOf(one) !== undefined)
       .map((one) => ({
         key: one.key,
-        why: `the rotation is ${one.paused ? 'paused' : `blocked: ${one.problem}`}`,
+        why: `the rotation is ${stallOf(one) === 'paused' ? 'paused' : `blocked: ${one.problem}`}`,
       })) ?? null;
   const access = await client
     .audit('GetAccess', {})

@@ -6,6 +6,15 @@ const DAY_MS = 86_400_000;
 /** Covers the wait for workloads, and for a window, which repeats every week. */
 const WAIT_MS = 7 * DAY_MS;
 
+/** Returns why a rotation needs a person. A pause hides a problem, because no step is tried until it ends. */
+export function stallOf({
+  paused,
+  problem,
+}: Pick<Rotation__Output, 'paused' | 'problem'>): 'paused' | 'blocked' | undefined {
+  if (paused) return 'paused';
+  return problem ? 'blocked' : undefined;
+}
+
 /**
  * True if the next version is published and nothing but a planned wait delays its activation.
  * @param versions those of the rotation's key
@@ -18,7 +27,7 @@ export function isRotationOnTime(
   overlapMs: number = DAY_MS,
 ): boolean {
   if (rotation?.step !== 'activate') return false;
-  if (rotation.paused || rotation.problem !== '') return false;
+  if (stallOf(rotation) !== undefined) return false;
   const next = versions.find(({ version }) => version === rotation.version);
   return next !== undefined && now < Date.parse(next.createdAt) + overlapMs + WAIT_MS;
 }

@@ -7,28 +7,16 @@ import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import { pemCertificates } from '../../../common/text/pem.ts';
 import { textIn } from '../../../evidence/shared/der-items.ts';
 import { credentialKeyOf } from '../../../identity/credential-key.ts';
+import { FREEZE_KINDS } from '../../../state/freezes.ts';
 import { readFileBytes } from '../../input/files.ts';
 import type { CliContext } from '../../shared/context.ts';
 import { printable } from '../../shared/output.ts';
 import type { Frozen } from './freeze-follow-up.ts';
 
-const KINDS = [
-  'workload',
-  'key',
-  'token',
-  'trust-domain',
-  'credential',
-  'approver',
-  'issuer',
-  'subject',
-  'rule',
-  'claim',
-];
-
 const MAX_CERTIFICATE_BYTES = 1 << 20;
 
 export function kindArgument(more: readonly string[] = []): { help: string; choices: readonly string[] } {
-  return { help: 'type of the subject', choices: [...KINDS, ...more] };
+  return { help: 'type of the subject', choices: [...FREEZE_KINDS, ...more] };
 }
 
 export const SUBJECT_HELP =

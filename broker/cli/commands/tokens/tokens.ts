@@ -4,6 +4,7 @@ import type { Command } from 'commander';
 import { commandName, lastmile } from '../../../base/command-hint.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import { pinDateText } from '../../../evidence/shared/pin-date-text.ts';
+import { tokenProblems } from '../../../evidence/shared/token-problems.ts';
 import type { TokenStatus__Output } from '../../../proto/gen/lastmile/v1/TokenStatus.ts';
 import { positiveInteger } from '../../input/arguments.ts';
 import { CONTROL } from '../../runner/connections.ts';
@@ -178,7 +179,6 @@ export function tokenTable(context: CliContext, tokens: readonly TokenStatus__Ou
     ]),
   );
   const notes = tokens.flatMap((t) => [
-    ...(t.advice === '' ? [] : [`${t.name}: ${t.advice}`]),
     ...(t.untestedKeys === 0 ? [] : [`${t.name}: ${selfTestProgress(t)}`]),
     ...problemNotes(context, t),
   ]);
@@ -190,18 +190,14 @@ function pinDateLine(token: TokenStatus__Output): string {
   return text === '' ? '' : `${printable(`${token.name}: its PIN has ${text}`)}\n`;
 }
 
-/** One device fault can affect thousands of keys. */
-function problemNotes(context: CliContext, { name, unusableKeys, marks }: TokenStatus__Output): string[] {
-  const notes = [
-    ...unusableKeys.slice(0, MAX_NOTES).map((key) => `${name}: cannot use ${key}`),
-    ...marks.slice(0, MAX_NOTES).map((mark) => `${name}: fails to ${mark}`),
-  ];
+function problemNotes(context: CliContext, token: TokenStatus__Output): string[] {
+  const { problems, omitted } = tokenProblems(token, MAX_NOTES);
   context.omit?.({
-    what: `more problems of token ${name}`,
-    count: unusableKeys.length + marks.length - notes.length,
-    advice: `${lastmile`tokens status ${name}`} lists all`,
+    what: `more problems of token ${token.name}`,
+    count: omitted,
+    advice: `${lastmile`tokens status ${token.name}`} lists all`,
   });
-  return notes;
+  return problems;
 }
 
 function selfTestProgress({ keys, unusableKeys, untestedKeys }: TokenStatus__Output): string {

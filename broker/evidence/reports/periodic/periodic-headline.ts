@@ -6,9 +6,8 @@ import { KEY_FREEZE } from '../../../incident/impact/freezes.ts';
 import { CUT_OFF } from '../../../state/cut-offs.ts';
 import type { ClosedPeriod } from '../../document/activity.ts';
 import {
-  containmentOfSigns,
+  containmentOfFindings,
   containmentText,
-  type Sign,
   type SubjectContainment,
 } from '../../impact/finding-containment.ts';
 import { someOf } from '../../shared/lists.ts';
@@ -90,7 +89,7 @@ export async function headlineOf(
     (one) => one.severity,
   );
   const serious = [...misuse, ...alerts];
-  const containment = await containmentOfSigns(logs, serious.map(signOf), now);
+  const containment = await containmentOfFindings(logs, serious, now);
   const unresolved = containment.filter(({ verdict }) => verdict !== 'contained');
   const worstFirst = [...unresolved, ...containment.filter((one) => !unresolved.includes(one))];
   const described = (rows: readonly Finding[]) =>
@@ -186,12 +185,6 @@ async function freezeEvents(logs: Logs, changes: readonly Change[]): Promise<Fre
     })),
   );
   return [...logged, ...restored].sort(byTime);
-}
-
-/** A reconciliation finding has the id `token NAME`, and no workload. */
-function signOf({ id, workload, signal, leaves, firstAt, misuse }: Finding): Sign {
-  if (workload) return { subject: { kind: 'workload', name: workload }, signal, leaves, firstAt, misuse };
-  return { subject: { kind: 'token', name: id.slice('token '.length) }, signal, leaves, firstAt };
 }
 
 function bySubject(findings: readonly Finding[]): string[] {
