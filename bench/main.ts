@@ -61,7 +61,7 @@ import { upgradeRows } from './upgrade.ts';
 import { BUSY_LOADS, warmCompilers } from './warm-up.ts';
 import { WorkerPath } from './worker-path.ts';
 
-/** `npm run bench`: docs/contributing/benchmarks.md describes the measures and the method. */
+/** `npm run bench`: docs/contributing/measurements.md describes the measures and the method. */
 const USAGE = `usage: npm run bench -- [--all] [--json FILE] [--only NAME]... [--seconds N] [--rounds N] [--long] [--entries N] [--program FILE] [--baseline FILE] [--profile ROLE] [--slowest]
 
 Builds the source tree and measures the headline rows in under 5 minutes: a network HSM, the overhead on SoftHSM2, and memory.

@@ -1,5 +1,5 @@
 /**
- * Compares a broker that has 3,000 key versions with smaller ones. docs/contributing/benchmarks.md describes the setup.
+ * Compares a broker that has 3,000 key versions with smaller ones. docs/contributing/measurements.md describes the setup.
  *
  * - A start counts from spawning `lastmile serve`, and a worker restart from the crash, including back-off. The client
  *   retries every 20 ms.

@@ -1,4 +1,4 @@
-/** Runs the simulator. See docs/contributing/simulator.md. */
+/** Runs the simulator. See docs/contributing/fault-tests.md. */
 
 import { randomInt } from 'node:crypto';
 import { enableCompileCache } from 'node:module';

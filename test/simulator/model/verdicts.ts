@@ -2,7 +2,7 @@
 
 import type { Limit } from './limits.ts';
 
-/** Each kind of violation, with the number of the check that it breaks. See docs/contributing/simulator.md. */
+/** Each kind of violation, with the number of the check that it breaks. See docs/contributing/fault-tests.md. */
 export const CHECKS = {
   'data-destroyed': 1,
   'data-unreadable': 1,

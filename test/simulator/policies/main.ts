@@ -1,4 +1,4 @@
-/** Runs the property test of policies. See docs/contributing/simulator.md. */
+/** Runs the property test of policies. See docs/contributing/fault-tests.md. */
 
 import { enableCompileCache } from 'node:module';
 import { Command } from 'commander';

@@ -1,4 +1,4 @@
-/** A rule's votes, limits, guards and hours hold under random policies and edits. See docs/contributing/simulator.md. */
+/** A rule's votes, limits, guards and hours hold under random policies and edits. See docs/contributing/fault-tests.md. */
 
 import { execFile } from 'node:child_process';
 import { readFileSync } from 'node:fs';
