@@ -28,6 +28,9 @@ interface Key {
   readonly children: readonly Key[];
 }
 
+/** From this many characters, a list of values is given once. */
+const LONG_VALUE = 100;
+
 export const CONFIG_SCHEMA = jsonSchema(configSchema, 'lastmile.yaml');
 export const POLICY_SCHEMA = jsonSchema(policySchema, 'Lastmile policy');
 
@@ -59,9 +62,9 @@ Relative paths start at the file's directory. Write durations as \`500ms\`, \`10
 \`64KiB\`, \`1MiB\` or \`2GiB\`. A file with a secret must be readable only by its owner, who must be root or the broker's user.
 
 Keys marked *live* can be [reloaded](../guides/configuration-management.md). A running broker rejects a file that changes any other key, and
-names that key.
+names that key. A key marked *restart* without a reason has the last reason above it.
 
-Keys marked *governed* decide who can authenticate, or accept a risk. If the policy has \`governance\`, adding or changing one needs a restart, and an upgrade does not count as one.
+Keys marked *governed* are live, and decide who can authenticate, or accept a risk. If the policy has \`governance\`, adding or changing one needs a restart, and an upgrade does not count as one.
 A reload can still remove an accepted risk, an administrator, a renewing workload, a trust domain or a source of evidence, and turn off \`self_signed\` or \`jwt_svid\`. It cannot remove \`people_ca\`.
 \`workload_api\` is governed only while it supplies a bundle. The content of the files that these keys name is not governed.
 
@@ -77,8 +80,22 @@ ${ignoredKeys()}
 ## Policy
 
 The [policy reference](policy.md) explains how rules are evaluated.
+An item of ${describedLists()} can have a free-text \`description\`.
 
 ${keyTable(POLICY_SCHEMA)}`;
+}
+
+const isDescription = ({ name, meaning }: Key) =>
+  name === 'description' && meaning === 'A free-text description.';
+
+function describedLists(): string {
+  const describedIn = ({ path, children }: Key): string[] => [
+    ...(children.some(isDescription) ? [code(path.replace(/\[\]$/, ''))] : []),
+    ...children.flatMap(describedIn),
+  ];
+  return new Intl.ListFormat('en-GB', { type: 'disjunction' }).format(
+    keysOf(POLICY_SCHEMA, '').flatMap(describedIn),
+  );
 }
 
 function ignoredKeys(): string {
@@ -106,27 +123,48 @@ function howItChanges(key: string): string {
   // A group that is always present.
   if (node.security === undefined) return '';
   if (node.reload.kind === 'restart') return `restart: ${node.reload.reason}`;
-  return node.reload.kind === 'governed' ? 'live, governed' : 'live';
+  return node.reload.kind === 'governed' ? 'governed' : 'live';
 }
 
 function keyTable(schema: SchemaNode, changes?: (key: string) => string): string {
   const head = ['Name', 'Value', 'Default', ...(changes === undefined ? [] : ['Change']), 'Meaning'];
-  const cellsOf = ({ path, value, fallback }: Key) => [value, fallback, ...(changes ? [changes(path)] : [])];
-  const textOf = (key: Key): string =>
-    [key.name, ...cellsOf(key), key.meaning, ...key.children.map(textOf)].join(' ');
-  // Unrelated groups share one or two keys, such as `id` and `description`.
+  const restOf = (key: Key): string =>
+    [key.value, key.fallback, changes?.(key.path), key.meaning, ...key.children.map(textOf)].join(' ');
+  const textOf = (key: Key): string => `${key.name} ${restOf(key)}`;
+  // Unrelated groups share one or two keys, such as `id` and `owner`.
   const repeats = new Repeats(3);
-  const rowsOf = (key: Key): string[][] => {
-    const { own, shared } = repeats.split(key.path, key.children, textOf);
+  const firstWithValue = new Map<string, string>();
+  const valueCell = ({ path, value }: Key): string => {
+    const first = value.length < LONG_VALUE ? path : firstWithValue.getOrInsert(value, path);
+    return first === path ? value : `as ${code(first)}`;
+  };
+  let lastReason = '';
+  const changeOf = (change: string): string => {
+    if (!change.startsWith('restart')) return change;
+    if (change === lastReason) return 'restart';
+    lastReason = change;
+    return change;
+  };
+  /** @param alike the later keys of the group that differ only in their names */
+  const rowsOf = ([key, ...alike]: readonly Key[]): string[][] => {
+    const children = key.children.filter((child) => !isDescription(child));
+    const { own, shared } = repeats.split(key.path, children, textOf);
     const references = shared.map(
       ([other, keys]) => `Keys as in ${code(other)}: ${keys.map(({ name }) => code(name)).join(', ')}.`,
     );
-    return [
-      [code(key.path), ...cellsOf(key), [key.meaning, ...references].join(' ')],
-      ...own.flatMap(rowsOf),
+    const row = [
+      [key.path, ...alike.map(({ name }) => name)].map(code).join(', '),
+      valueCell(key),
+      key.fallback,
+      ...(changes ? [changeOf(changes(key.path))] : []),
+      [key.meaning, ...references].join(' '),
     ];
+    return [row, ...[...Map.groupBy(own, restOf).values()].flatMap(rowsOf)];
   };
-  return table(head, keysOf(schema, '').flatMap(rowsOf));
+  return table(
+    head,
+    keysOf(schema, '').flatMap((key) => rowsOf([key])),
+  );
 }
 
 function keysOf(schema: SchemaNode, prefix: string): Key[] {
@@ -155,7 +193,7 @@ function kind(node: SchemaNode): string {
   if (node.type === 'array')
     return `list of ${node.items?.properties === undefined ? kind(node.items ?? {}) : 'groups'}`;
   if (isMapping(node)) return node.properties === undefined ? 'names and values' : 'group';
-  if (node.type === 'boolean') return '`true` or `false`';
+  if (node.type === 'boolean') return 'boolean';
   if (node.type === 'number') return 'number';
   return node.type === 'string' ? 'text' : 'whole number';
 }

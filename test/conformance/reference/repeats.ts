@@ -1,7 +1,7 @@
 /** Lets a generated page describe an option or a key once, and refer to that description afterwards. */
 
 /** A reference to less text than this costs the reader more than a repeat. */
-const MIN_WORDS = 20;
+const MIN_WORDS = 12;
 
 export interface Split<Item> {
   /** The items to describe here. */
