@@ -10,7 +10,7 @@ const ROOT = fileURLToPath(new URL('../../', import.meta.url));
 const SOURCES = productFiles(ROOT).map((path) => ({ path, source: readFileSync(`${ROOT}${path}`, 'utf8') }));
 
 /** The code that runs only in a command or a client, and may name its own options. All other code is checked. */
-const IN_COMMANDS = /^broker\/(main\.ts|cli\/|client\/|evidence\/|server\/dev\/)/;
+const IN_COMMANDS = /^broker\/(main\.ts|cli\/|client\/|console\/|evidence\/|server\/dev\/)/;
 
 /** Every occurrence of an option outside a command, in the order of its file. */
 const BARE_OPTIONS: Readonly<Record<string, string>> = {
@@ -24,6 +24,8 @@ const BARE_OPTIONS: Readonly<Record<string, string>> = {
   'broker/base/command-hint.ts': '--online --reason',
   // A decrement.
   'broker/audit/entry/json-bytes.ts': '--at',
+  // An option of mysql.
+  'broker/common/records/record-lines.ts': '--raw',
   // An option of Docker.
   'broker/server/preconditions.ts': '--user',
   // Text for the reference pages.

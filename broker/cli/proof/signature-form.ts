@@ -7,7 +7,7 @@ import type { OutputForm } from '../input/derived-output.ts';
 import type { CliContext } from '../shared/context.ts';
 
 /** The broker's limit. An ML-DSA-87 signature has 4627 bytes. */
-export const MAX_SIGNATURE_BYTES = 5120;
+const MAX_SIGNATURE_BYTES = 5120;
 
 /** Ed25519 and ECDSA as r‖s, then RSA, then ML-DSA. */
 const RAW_LENGTHS = [64, 96, 132, 256, 384, 512, 2420, 3309, 4627];

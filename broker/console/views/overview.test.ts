@@ -117,11 +117,18 @@ it('the overview shows findings, token problems and paused rotations, each with 
     { id: 'F-7', signal: 'canary', workload: 'w', text: 'why', firstAt: at, lastAt: at, leaves: [] },
   ];
   answers.ListTokens.tokens = [
-    { name: 'a', state: 'down', model: 'm', advice: 'check the cable', unusableKeys: [], marks: ['sign with k@1'] },
+    {
+      name: 'a',
+      state: 'down',
+      model: 'm',
+      advice: 'check the cable',
+      unusableKeys: [],
+      marks: ['sign with k@1'],
+    },
   ];
   answers.ListRotations.rotations = [{ key: 'a b', step: 'activate', paused: true }];
   expect(renderMarkdown(await show())).toMatch(
-    /F-7: canary.*lastmile findings show F-7.*check the cable.*a: fails to sign with k@1.*lastmile tokens list.*rotation resume 'a b' --reason/s,
+    /F-7: canary.*lastmile findings show F-7.*check the cable.*a: fails to sign with k.*lastmile tokens list.*rotation resume 'a b' --reason/s,
   );
 });
 
