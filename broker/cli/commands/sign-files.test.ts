@@ -1,6 +1,6 @@
 import { execSync } from 'node:child_process';
 import { hash } from 'node:crypto';
-import { mkdirSync, statSync, utimesSync, writeFileSync } from 'node:fs';
+import { existsSync, mkdirSync, readFileSync, statSync, utimesSync, writeFileSync } from 'node:fs';
 import { afterAll, beforeEach, expect, it, vi } from 'vitest';
 import { CommandLine } from '../../../test/fakes/commands/command-line.ts';
 import { refusal } from '../../../test/fakes/network/fake-broker.ts';
@@ -67,6 +67,53 @@ it('keeps a file that appears under the name of a signature while it is made', a
     return SIGNED;
   });
   expect(await signFiles('a')).toMatchObject({ code: 2, err: expect.stringContaining('not a signature') });
+});
+
+const MANY = Array.from({ length: 70 }, (_, at) => `a${at}`);
+const nameOf = ({ digest }) => MANY.find((name) => hash('sha256', name, 'buffer').equals(digest));
+
+function signMany() {
+  for (const name of MANY) writeFileSync(cli.path(name), name);
+  return signList(MANY);
+}
+
+it("requests a long list's signatures together, and gives each file its own", async () => {
+  const together = Promise.withResolvers();
+  sign.mockImplementation(async (request) => {
+    if (nameOf(request) === 'a31') together.resolve();
+    if (nameOf(request) === 'a16') await together.promise;
+    return { ...SIGNED, signature: Buffer.concat([request.digest, request.digest]) };
+  });
+  const { code, out } = await signMany();
+  expect(code).toBe(0);
+  expect(sign).toHaveBeenCalledTimes(MANY.length);
+  expect(out.match(/^a\d+/gm)).toEqual(MANY);
+  for (const name of MANY) {
+    expect(readFileSync(cli.path(`${name}.sig`), 'hex')).toBe(hash('sha256', name).repeat(2));
+  }
+});
+
+it('repeats a request that failed beside others alone, with its idempotency key', async () => {
+  const attempts = [];
+  sign.mockImplementation((request) => {
+    if (nameOf(request) === 'a20' && attempts.push(request) === 1) throw refusal('DENIED', 'no');
+    return SIGNED;
+  });
+  expect(await signMany()).toMatchObject({ code: 0 });
+  expect(attempts[1].requestId).toEqual(attempts[0].requestId);
+  expect(MANY.filter((name) => !existsSync(cli.path(`${name}.sig`)))).toEqual([]);
+});
+
+it('names exactly the unsigned files if a limit runs out within a batch', async () => {
+  sign.mockImplementation(() => {
+    if (sign.mock.calls.length > 40) throw refusal('RATE_LIMITED', 'used up');
+    return SIGNED;
+  });
+  const { err } = await signMany();
+  const unsigned = MANY.filter((name) => !existsSync(cli.path(`${name}.sig`)));
+  expect(err).toContain('with 40 of 70 files signed');
+  expect(err.match(/(?<=^not signed: ).*/gm)).toEqual(unsigned);
+  expect(unsigned).toHaveLength(30);
 });
 
 const KEPT = { ...SIGNED, manifestKept: true };

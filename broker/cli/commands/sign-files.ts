@@ -64,6 +64,9 @@ interface SignedFile {
   result: FileResult;
 }
 
+/** The first files are signed one at a time, and the others this many at once. */
+const BATCH_FILES = 16;
+
 const OPTIONS = {
   '--list <file>': 'checksum list to approve, from sha256sum, shasum, sha256 or Get-FileHash',
   '--out-dir <directory>': 'where to write the signatures (default: beside each file)',
@@ -122,6 +125,7 @@ export function addSignFiles(program: Command, context: CliContext): void {
       try {
         for await (const one of signAll(release, ordered, list, files.length === listed.length)) {
           signed.push(one);
+          await say(signedLine(one.result));
         }
       } catch (error) {
         throw await withRemainingFiles(release, error, ordered, signed);
@@ -187,23 +191,27 @@ async function* signAll(
   isWhole = false,
 ): AsyncGenerator<SignedFile> {
   const { stderr } = release.context;
+  const pending = new Set(files);
   let signed = 0;
   const spent: ReleaseFile[] = [];
-  for (const file of files) {
+  for (const file of pending) {
+    pending.delete(file);
     try {
       yield { file, list, result: await signOne(release, file, list) };
       signed++;
     } catch (error) {
       if (!(error instanceof LastmileError)) throw error;
-      if (error.metadata['signed_under'] !== undefined) spent.push(file);
-      else {
+      if (error.metadata['signed_under'] === undefined) {
         await write(
           stderr,
           `stopped at ${printable(file.name)}, with ${signed} of ${files.length} files signed\n`,
         );
         throw error;
       }
+      spent.push(file);
+      continue;
     }
+    if (signed === BATCH_FILES) signed += yield* signInBatches(release, pending, list);
   }
   if (spent.length === 0) return;
   await write(
@@ -211,6 +219,34 @@ async function* signAll(
     `an earlier attempt used the approval for ${spent.length} of the files: asking again\n`,
   );
   yield* signAll(release, spent, isWhole ? list : new ListSigner(release.client, manifestOf(spent)));
+}
+
+/**
+ * Signs several files at once, and takes them out of `pending`. It stops after the first batch with a failure, and leaves
+ * that to the caller, who repeats the request alone: only one file at a time waits for votes or for a limit.
+ * @returns the number of signed files
+ */
+async function* signInBatches(
+  release: Release,
+  pending: Set<ReleaseFile>,
+  list: ListSigner,
+): AsyncGenerator<SignedFile, number> {
+  const { waitForApproval: _, ...flags } = release.flags;
+  const before = pending.size;
+  let hasFailed = false;
+  while (pending.size > 0 && !hasFailed) {
+    const batch = pending.values().take(BATCH_FILES).toArray();
+    const outcomes = await Promise.allSettled(
+      batch.map(async (file) => ({ file, list, result: await signOne({ ...release, flags }, file, list) })),
+    );
+    const signed = outcomes.filter((outcome) => outcome.status === 'fulfilled');
+    hasFailed = signed.length < batch.length;
+    for (const { value } of signed) {
+      pending.delete(value.file);
+      yield value;
+    }
+  }
+  return before - pending.size;
 }
 
 /**
@@ -240,7 +276,7 @@ async function withRemainingFiles(
 }
 
 async function signOne(
-  { context, say, flags, key, algorithm, justChecked }: Release,
+  { context, flags, key, algorithm, justChecked }: Release,
   file: ReleaseFile,
   list: ListSigner,
 ): Promise<FileResult> {
@@ -277,8 +313,11 @@ async function signOne(
   const output = signatureOutput(file.path, flags);
   const out = output.path;
   await writeDerivedOutput(context, output, encodeResult(context, signed.signature, flags.encoding, out));
-  await say(`${printable(out)} (version ${signed.version}, entry ${signed.log.leafIndex})\n`);
   return { file: file.path, digest: file.digest, out, ...signed };
+}
+
+function signedLine({ out, version, log }: FileResult): string {
+  return `${printable(out)} (version ${version}, entry ${log.leafIndex})\n`;
 }
 
 /** Runs after the last signature, so that one checkpoint of the audit log covers every receipt. */
@@ -289,6 +328,7 @@ async function saveProofs(release: Release, files: readonly SignedFile[]): Promi
   for (const signed of files) {
     const signAgain = async (): Promise<Signed> => {
       signed.result = await signOne(release, signed.file, signed.list);
+      await say(signedLine(signed.result));
       return signed.result;
     };
     const proof = await proofOfSignature(context, client, signed.result, signAgain, earlier);
