@@ -83,6 +83,7 @@ export class World implements AsyncDisposable {
   /** The backup from which the last restore started a new log. */
   restoredFrom: string | undefined;
   backup: Backup | undefined;
+  #isListKept = false;
   /** The model's `order` at the last revert, restore or leave. An earlier backup's state does not fit today's log. */
   branchedAt = 0;
   /** The model's `order` when the operator last followed the remedies. */
@@ -169,6 +170,17 @@ export class World implements AsyncDisposable {
     return needed.every(({ objects }) => objects.some(isShown));
   }
 
+  /** Like `sign-files`, names a list by its digest once any broker has kept it, and sends it whole if this one lacks it. */
+  async #sendListed(list: Buffer, call) {
+    if (this.#isListKept) {
+      const outcome = await call({ manifest: hash('sha256', list, 'buffer') });
+      if (outcome.refusal?.reason !== 'REQUEST_INVALID') return outcome;
+    }
+    const outcome = await call();
+    this.#isListKept = outcome.response?.manifestKept === true;
+    return outcome;
+  }
+
   async #send(host: Host, request: Request): Promise<Omit<Use, 'order' | 'at' | 'paidAt'>> {
     const { workload, operation, key, input, fields, from } = request;
     const call = (more = {}) =>
@@ -180,7 +192,8 @@ export class World implements AsyncDisposable {
         from,
       );
     const wasPartitioned = host.isPartitioned;
-    let outcome = await call();
+    let outcome =
+      fields.manifest === undefined ? await call() : await this.#sendListed(fields.manifest, call);
     // Only the search for a MAC may stay unfinished.
     if (operation === 'verify-mac' && outcome.response?.versionsUntried)
       outcome = await call({ version: input.version, requestId: undefined });

@@ -2,6 +2,7 @@
 
 import { hasSucceeded } from '../model/outcome.ts';
 import { GUESSES_MAX, HOUR, HOURLY_MAX, KEYS, MINUTE, QUORUMS } from '../model/terms.ts';
+import type { Request } from '../world.ts';
 import { type Actions, action } from './action.ts';
 import { race, retryOf, signing } from './spending.ts';
 import { vote } from './votes.ts';
@@ -32,20 +33,23 @@ export const QUOTAS: Actions = {
     return race(turn, turn.pick([1, 2]), request);
   }),
 
-  /** Stores a record under a passcode, and guesses wrongly. */
+  /** Stores a record under a passcode, and guesses wrongly. The owner then gives the right one. */
   guess: action(2, async (turn) => {
     const { world, host, pick } = turn;
     const request = { workload: 'vault', key: KEYS.vault };
     const fields = { plaintext: Buffer.from('a secret'), associatedData: Buffer.from('271828') };
     const { response } = await world.request(host, { ...request, operation: 'encrypt', fields });
     if (response === undefined) return false;
-    await race(turn, pick([2, GUESSES_MAX + 1]), {
+    const content = world.uniqueName('record');
+    const guess = (associatedData: Buffer): Request => ({
       ...request,
       operation: 'decrypt',
-      content: world.uniqueName('record'),
-      fields: { ciphertext: response.ciphertext, associatedData: Buffer.from('000000') },
-      deserves: ['CIPHERTEXT_REJECTED'],
+      content,
+      fields: { ciphertext: response.ciphertext, associatedData },
     });
+    const wrong = { ...guess(Buffer.from('000000')), deserves: ['CIPHERTEXT_REJECTED'] };
+    await race(turn, pick([2, GUESSES_MAX + 1]), wrong);
+    await world.request(host, guess(fields.associatedData));
     return true;
   }),
 };

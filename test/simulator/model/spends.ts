@@ -62,6 +62,8 @@ export class Spends {
     if (use.workload in QUORUMS) this.#checkApproval(use);
     if (isGuess(use))
       this.#requireAtMost(GUESSES_MAX, this.#guessesAt(use, isTested), 'the limit on guesses');
+    if (isGuess(use) && use.response?.cacheable)
+      this.#model.verdicts.violation('spent-twice', `${use.host} lets a client cache a counted guess`);
     if (!isNewRelease(use)) return;
     // A result counts in the period that paid for it.
     const spent = this.#triesOf(use.workload, isNewRelease).map((one) => ({ ...one, at: one.paidAt }));

@@ -148,6 +148,22 @@ export const CATALOGUE: Readonly<Record<string, Bug>> = {
     replace: '    await approval?.release();\n    return changed;',
     scenario: '1 govern:0:0 repeat-change',
   },
+  'counted-guess-is-cacheable': {
+    check: 2,
+    harm: 'A client caches a record whose decryptions are counted, and reads it again for free.',
+    file: 'broker/keyuse/operations/encryption.ts',
+    find: 'if (guesses.length > 0) return false;',
+    replace: '',
+    scenario: '1 guess',
+  },
+  'named-list-is-dropped': {
+    check: 2,
+    harm: 'A request that names its list by the digest is served as if it had no list.',
+    file: 'broker/api/workload/kept-manifests.ts',
+    find: 'if (list !== undefined) return list;',
+    replace: 'if (list !== undefined) return Buffer.alloc(0);',
+    scenario: '1 sign-list',
+  },
   'outvoted-clock-dates-jwts': {
     check: 3,
     harm: 'A member that started with a wrong clock signs JWTs with wrong dates, although the majority has outvoted it.',
