@@ -243,12 +243,14 @@ export const ENTRY_KINDS: ReadonlySet<string> = new Set<EntryKind>([
   'log',
 ]);
 
+const UTF8 = new TextDecoder('utf-8', { fatal: true });
+
 /** Validates the version and position fields and keeps unknown ones. @throws TlogError unless version 1 */
 export function parseEntry(bytes: Uint8Array): Entry {
   if (bytes.length > MAX_ENTRY_BYTES) throw new TlogError('entry is larger than 65,535 bytes');
   let value: unknown;
   try {
-    value = JSON.parse(new TextDecoder('utf-8', { fatal: true }).decode(bytes));
+    value = JSON.parse(UTF8.decode(bytes));
   } catch (cause) {
     throw new TlogError('entry is not JSON', { cause });
   }

@@ -1,6 +1,6 @@
 /** Implements the paths and encodings of tiles and entry bundles (c2sp.org/tlog-tiles). */
 
-import { combine, HASH_BYTES, isCount, TlogError } from './hash.ts';
+import { combine, HASH_BYTES, isCount, nodeHash, TlogError } from './hash.ts';
 
 /** The number of hashes in a full tile and of entries in a full entry bundle (tile height 8). */
 export const TILE_WIDTH = 256;
@@ -104,15 +104,43 @@ export type ReadNode = (level: number, index: number) => Promise<Uint8Array>;
 /** The tile cache is unbounded, so create one reader per proof instead of keeping it. */
 export function nodesFromTiles(readTile: ReadTile): ReadNode {
   const tiles = new Map<string, Promise<Uint8Array>>();
+  /** The tile of each level that was read last, because the proofs of adjacent entries need the same subtrees. */
+  const latest: (TileSubtrees | undefined)[] = [];
   return async (level, index) => {
     const tileLevel = Math.floor(level / 8);
     const span = 2 ** (level - tileLevel * 8);
     const first = index * span;
     const tileIndex = Math.floor(first / TILE_WIDTH);
-    const key = `${tileLevel}/${tileIndex}`;
-    const tile = tiles.get(key) ?? readTile(tileLevel, tileIndex);
-    tiles.set(key, tile);
-    const offset = first - tileIndex * TILE_WIDTH;
-    return combine(splitTile((await tile).subarray(offset * HASH_BYTES), span));
+    let subtrees = latest[tileLevel];
+    if (subtrees?.index !== tileIndex) {
+      const tile = tiles.getOrInsertComputed(`${tileLevel}/${tileIndex}`, () =>
+        readTile(tileLevel, tileIndex),
+      );
+      subtrees = new TileSubtrees(tileIndex, await tile);
+      latest[tileLevel] = subtrees;
+    }
+    return subtrees.root(first - tileIndex * TILE_WIDTH, span);
   };
+}
+
+/** Computes each subtree of one tile at most once. */
+class TileSubtrees {
+  readonly index: number;
+  readonly #bytes: Uint8Array;
+  /** By position in a binary heap. */
+  readonly #roots = new Map<number, Uint8Array>();
+
+  constructor(index: number, bytes: Uint8Array) {
+    this.index = index;
+    this.#bytes = bytes;
+  }
+
+  /** @param span a power of two that divides `offset`. @throws TlogError if the tile is too short */
+  root(offset: number, span: number): Uint8Array {
+    if (span === 1) return combine(splitTile(this.#bytes.subarray(offset * HASH_BYTES), 1));
+    const half = span / 2;
+    return this.#roots.getOrInsertComputed((TILE_WIDTH + offset) / span, () =>
+      nodeHash(this.root(offset, half), this.root(offset + half, half)),
+    );
+  }
 }

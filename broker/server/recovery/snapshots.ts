@@ -1,8 +1,7 @@
 /** Creates single-file state snapshots for backups, marked so that no broker opens one as live state. */
 
 import { createHash, randomBytes } from 'node:crypto';
-import { createReadStream } from 'node:fs';
-import { readdir, rm } from 'node:fs/promises';
+import { open, readdir, rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import type { StateSnapshots } from '../../api/control/broker-service.ts';
 import type { Sequencer } from '../../audit/sequencer.ts';
@@ -38,8 +37,14 @@ function eraseRequestSecret(file: string): void {
 /** Returns the digest in hex. */
 export async function sha256OfFile(file: string): Promise<string> {
   const hash = createHash('sha256');
-  for await (const chunk of createReadStream(file, { highWaterMark: 1 << 20 })) hash.update(chunk);
-  return hash.digest('hex');
+  await using handle = await open(file);
+  // A backup has thousands of small files, and collecting a large buffer for each would cost more than the hashes.
+  const buffer = Buffer.allocUnsafe(Math.min((await handle.stat()).size + 1, 1 << 20));
+  for (;;) {
+    const { bytesRead } = await handle.read(buffer);
+    if (bytesRead === 0) return hash.digest('hex');
+    hash.update(buffer.subarray(0, bytesRead));
+  }
 }
 
 /** Takes one snapshot at a time and keeps only the newest, so that uncollected snapshots cannot fill the disk. */
