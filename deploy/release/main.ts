@@ -52,8 +52,11 @@ verb('sign', 'Sign the provenance with a key file. For a key in an HSM, use `las
 
 verb('verify', "Verify the provenance's signature and every file's digest.")
   .requiredOption('--public-key <file>', 'public key, PEM; if the file has several, any one may have signed')
-  .option('--commit <id>', 'require this full commit id')
-  .action((directory: string, flags: { publicKey: string; commit?: string }) => {
+  .requiredOption(
+    '--commit <id>',
+    'the full id of the commit that you expect, so that no older release passes',
+  )
+  .action((directory: string, flags: { publicKey: string; commit: string }) => {
     const { commit, files } = verifyRelease(
       at(directory),
       keysIn(flags.publicKey, createPublicKey),

@@ -42,10 +42,12 @@ const OPTIONS = {
     'with --trust: require exactly the files of one approved list, at their listed paths below this directory',
   ),
   '--claim <name=value>': {
-    help: 'with --trust: a bound claim that approvers must have signed, such as the tag (repeatable)',
+    help: 'with --trust: a bound claim that approvers must have signed, such as the tag; required if the votes bind any (repeatable)',
     parse: collect,
     default: [],
   },
+  '--any-release':
+    'with --trust: pass every approved release, also an older one, without a --claim that names it',
   ...ALGORITHM,
   '--key-version <n>': {
     help: 'key version that signed (default: try the active version, then older ones)',
@@ -104,8 +106,14 @@ function onlineSignatureFile(files: readonly string[], flags: Flags, command: Co
   if (flags.proof !== undefined || flags.claim.length > 0) {
     throw new CliError(EXIT.usage, '--proof and --claim need --trust', { advice });
   }
-  if (['byDigest', 'release', 'proofDir'].some((name) => command.getOptionValueSource(name) === 'cli')) {
-    throw new CliError(EXIT.usage, '--by-digest, --release and --proof-dir need --trust', { advice });
+  if (
+    ['byDigest', 'release', 'proofDir', 'anyRelease'].some(
+      (name) => command.getOptionValueSource(name) === 'cli',
+    )
+  ) {
+    throw new CliError(EXIT.usage, '--by-digest, --release, --any-release and --proof-dir need --trust', {
+      advice,
+    });
   }
   if (files.length > 1) throw new CliError(EXIT.usage, 'too many arguments: several files need --trust');
   if (flags.signature === undefined) {

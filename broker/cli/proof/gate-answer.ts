@@ -56,7 +56,7 @@ export function answerForMany(
   }
   const conclusion =
     release === undefined
-      ? `${count}, each by its content; --release also checks names and completeness`
+      ? `${count}, each on its own; --release also checks that none is missing or added`
       : `the whole release in ${release} (${count})`;
   return {
     json: { key, valid: true, release, files, ...(sidecars.length > 0 && { sidecars }) },

@@ -3,7 +3,9 @@
 import type { Command } from 'commander';
 import { CliError, EXIT } from '../../common/errors/cli-error.ts';
 import { inputName } from '../../common/text/input-name.ts';
+import { isPassed, isRefused, type Verdict } from '../../evidence/proof/file-verdict.ts';
 import { formatDigest, parseGivenDigest } from '../../evidence/proof/given-digest.ts';
+import { nameProblem, requireReleaseClaim } from '../../evidence/proof/intended-file.ts';
 import { type Sidecars, sidecarsOf, withoutSidecars } from '../../evidence/proof/sidecars.ts';
 import { checkWholeRelease } from '../../evidence/proof/whole-release.ts';
 import { openInput, requireRegularFile } from '../input/files.ts';
@@ -27,7 +29,11 @@ interface GateInput {
   readonly proofDir?: string | undefined;
   /** `NAME=VALUE` pairs. */
   readonly claim: readonly string[];
+  readonly anyRelease?: boolean | undefined;
 }
+
+/** Matches standard input, and the pipe that a shell passes for `<(…)`. */
+const NAMELESS = /^(?:-|\/dev\/stdin|\/(?:dev|proc\/self)\/fd\/\d+)$/;
 
 /** The verdict is exit code 4 if the gate refuses. @throws CliError with exit code 2 if an input is unreadable */
 export async function verifyOffline(
@@ -47,9 +53,14 @@ export async function verifyOffline(
   const gate = await openGate(context, input);
   const files = withoutSidecars(gate, input.files);
   const sidecars = [...new Set(input.files).difference(new Set(files))];
-  if (directory === undefined) return answerForMany(input.key, await checkFiles(gate, files), sidecars);
+  if (directory === undefined) {
+    const verdicts = (await checkFiles(gate, files)).map(withNameChecked);
+    requireExpectedRelease(gate, input, verdicts);
+    return answerForMany(input.key, verdicts, sidecars);
+  }
   const found = await findRelease(context, directory, input.files);
   const verdicts = await checkWholeRelease(gate, directory, found, (names) => checkFiles(gate, names));
+  requireExpectedRelease(gate, input, verdicts);
   return answerForMany(input.key, verdicts, sidecars, directory);
 }
 
@@ -57,7 +68,9 @@ async function verifyDigest(context: CliContext, input: GateInput, reference: st
   const digest = parseGivenDigest(reference);
   if (input.files.length > 0) throw new CliError(EXIT.usage, 'give either a file or --by-digest, not both');
   const sidecars = requireSidecars(input, '--by-digest needs --signature and --proof');
-  const verdict = await checkContent(await openGate(context, input), reference, digest, sidecars);
+  const gate = await openGate(context, input);
+  const verdict = await checkContent(gate, reference, digest, sidecars);
+  requireExpectedRelease(gate, input, [verdict]);
   return answerForOne(input.key, verdict, formatDigest(digest));
 }
 
@@ -75,10 +88,22 @@ async function verifyFile(context: CliContext, input: GateInput): Promise<Answer
   if (file !== '-' && (input.signature === undefined || input.proof === undefined)) {
     requireRegularFile(context, file);
   }
-  return answerForOne(
-    input.key,
-    await checkContent(gate, inputName(file), openInput(context, file), sidecars),
-  );
+  const content = await checkContent(gate, inputName(file), openInput(context, file), sidecars);
+  const verdict = NAMELESS.test(file) ? content : withNameChecked(content);
+  requireExpectedRelease(gate, input, [verdict]);
+  return answerForOne(input.key, verdict);
+}
+
+function withNameChecked(verdict: Verdict): Verdict {
+  if (isRefused(verdict)) return verdict;
+  const problem = nameProblem(verdict.approved, verdict.name);
+  return problem === undefined ? verdict : { name: verdict.name, problem };
+}
+
+/** A refusal is the more urgent answer. @throws CliError with exit code 2 */
+function requireExpectedRelease(gate: Gate, { anyRelease }: GateInput, verdicts: readonly Verdict[]): void {
+  if (anyRelease === true || !verdicts.every(isPassed)) return;
+  for (const { approved } of verdicts) requireReleaseClaim(approved, gate.claims);
 }
 
 function requireSidecars(

@@ -2,19 +2,22 @@
 /** The proofs of a release share their checks. No file may pass because of the files before it. */
 
 import { generateKeyPairSync, hash, sign } from 'node:crypto';
-import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import { mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
-import { join } from 'node:path';
+import { dirname, join } from 'node:path';
 import { afterAll, describe, expect, it, vi } from 'vitest';
 import { MAX_APPROVERS } from '../../../policy/schema/quorum-schema.ts';
 import { jwsVoter, sshVoter } from '../../../test/fakes/bundle-voters.ts';
 import { typeIn } from '../../../test/fakes/commands/terminal.ts';
 import { citeVotes, describeUse, forgeProof, openProof } from '../../../test/fakes/forged-proof.ts';
 import { approvalDocument, approvalId } from '../../approvals/request/approval-request.ts';
+import { bindClaims, claimSetsOf } from '../../approvals/request/verified-claims.ts';
 import { verifyVote } from '../../approvals/signatures/vote-signature.ts';
 import { formatKeyList } from '../../audit/tlog/key-list.ts';
 import { formatNote, formatVerifierKey, verifierKeyFromSpki } from '../../audit/tlog/note.ts';
 import { signedHeadOf } from '../../audit/tlog/tlog-proof.ts';
+import { nameProblem } from '../../evidence/proof/intended-file.ts';
+import { listedNamesFor } from '../../evidence/proof/listed-names.ts';
 
 vi.mock('../../approvals/signatures/vote-signature.ts', { spy: true });
 vi.mock('../../audit/tlog/tlog-proof.ts', { spy: true });
@@ -67,9 +70,11 @@ function requestFor(manifest) {
 }
 
 /** Each file's content is its name, and one checkpoint covers all the entries. */
-async function genuineRelease() {
+async function genuineRelease(claims?: object) {
   const manifest = listOf(NAMES);
-  const act = requestFor(manifest);
+  const attested = claims && { evidence: [{ kind: 'oidc', issuer: 'github', sub: 'job', claims }] };
+  const bound = claims && bindClaims(Object.keys(claims), claimSetsOf(attested)).bound;
+  const act = { ...requestFor(manifest), ...(bound && { bound }) };
   const common = {
     v: 1,
     time: TIME,
@@ -119,6 +124,7 @@ async function genuineRelease() {
       algorithm: 'ES256',
       policy,
       inputs,
+      ...(attested && { attested }),
     };
     describeUse({ use }, name, signatures[i]);
     citeVotes({ use, votes });
@@ -145,6 +151,75 @@ function verifyRelease(files) {
   }
   return verify('--release', 'dist');
 }
+
+describe('a file that is not checked as a whole release', () => {
+  const save = (path, { content, signature, proof }) => {
+    mkdirSync(dirname(join(cwd, path)), { recursive: true });
+    writeFileSync(join(cwd, path), content);
+    writeFileSync(join(cwd, `${path}.sig`), signature);
+    writeFileSync(join(cwd, `${path}.proof`), proof);
+  };
+
+  it('passes under its listed name only', async () => {
+    for (const name of ['a', 'b', 'unlisted']) save(`renamed/${name}`, GENUINE[0]);
+    const refused = { code: 4, err: expect.stringContaining('its content is listed as `a`') };
+    expect(await verify('renamed/a')).toMatchObject({ code: 0 });
+    expect(await verify('renamed/b')).toMatchObject(refused);
+    expect(await verify('renamed/unlisted')).toMatchObject(refused);
+    expect(await verify('renamed/a', 'renamed/b')).toMatchObject(refused);
+  });
+
+  it('has no name on standard input', async () => {
+    save('piped', GENUINE[0]);
+    const words = `verify ${KEY} --trust trust.yaml --signature piped.sig --proof piped.proof`.split(' ');
+    expect(await typeIn(cwd, words, 'a', {})).toMatchObject({ code: 0 });
+  });
+
+  it.each([
+    ['download/app', ['dist/app', 'dist/other'], ['dist/app']],
+    ['download/app', ['app', 'debug/app'], ['app']],
+    ['download/debug/app', ['app', './debug/app'], ['./debug/app']],
+    ['app', ['release/app', 'debug/app'], ['release/app', 'debug/app']],
+    ['dist/app', ['dist\\app'], ['dist\\app']],
+    ['app', ['debug-app'], []],
+  ])('compares %s, in a list of %j, with %j', (path, listed, meant) => {
+    expect(listedNamesFor(path, listed)).toEqual(meant);
+  });
+
+  it('is refused if its path could stand for other listed content too', () => {
+    const approved = { manifest: { names: ['release/app', 'debug/app'] }, names: ['debug/app'] } as never;
+    expect(nameProblem(approved, 'app')).toContain('could also stand for `release/app`');
+    expect(nameProblem(approved, 'debug/app')).toBeUndefined();
+  });
+});
+
+describe('a release whose votes bind a tag', async () => {
+  const claims = { ref: 'refs/tags/v1', repository: 'acme/app' };
+  const trust = JSON.parse(readFileSync(join(cwd, 'trust.yaml'), 'utf8'));
+  trust.rules[0].quorum.bind = Object.keys(claims);
+  writeFileSync(join(cwd, 'bound.yaml'), JSON.stringify(trust));
+  mkdirSync(join(cwd, 'v1'));
+  for (const { content, signature, proof } of await genuineRelease(claims)) {
+    writeFileSync(join(cwd, 'v1', content), content);
+    writeFileSync(join(cwd, 'v1', `${content}.sig`), signature);
+    writeFileSync(join(cwd, 'v1', `${content}.proof`), proof);
+  }
+
+  it.each([
+    'v1/a',
+    'v1/a v1/b',
+    '--release v1',
+    `--by-digest ${hash('sha256', 'a')} --signature v1/a.sig --proof v1/a.proof`,
+  ])('passes `%s` only for a gate that expects it, or any release', async (words) => {
+    const gate = (more) => typeIn(cwd, `verify ${KEY} --trust bound.yaml ${words}${more}`.split(' '), '', {});
+    const unnamed = { code: 2, out: '', err: expect.stringContaining('--claim NAME=VALUE for ref,') };
+    expect(await gate('')).toMatchObject(unnamed);
+    expect(await gate(' --claim repository=acme/app')).toMatchObject(unnamed);
+    expect(await gate(' --claim ref=refs/tags/v2')).toMatchObject({ code: 4 });
+    expect(await gate(' --claim ref=refs/tags/v1')).toMatchObject({ code: 0 });
+    expect(await gate(' --any-release')).toMatchObject({ code: 0 });
+  });
+});
 
 const edited = (edit) => (file) => {
   const proof = JSON.parse(file.proof);

@@ -1,4 +1,4 @@
-/** The rule for the names in the checksum list of a whole release. The gate enforces it, and the signer warns of it. */
+/** The rules for the names in a checksum list. The gate enforces them, and the signer warns of those for a whole release. */
 
 const WINDOWS_PATH = /\\|^[A-Za-z]:\//;
 
@@ -19,6 +19,28 @@ export function listedNameProblem(name: string, isPresent: boolean): string | un
     return 'it is a Windows path, and no file has that exact name: the list needs relative paths with `/`';
   }
   return undefined;
+}
+
+/**
+ * Returns the listed names that `path` may stand for, when the release's directory is not known.
+ *
+ * These are the longest names that the path ends with. A download may have dropped the directories, so if there is no
+ * such name, they are all names with the same last segment.
+ */
+export function listedNamesFor(path: string, listed: readonly string[]): string[] {
+  const segments = segmentsOf(path);
+  const fileName = segments.at(-1) ?? '';
+  const namesakes = listed.filter((name) => name.endsWith(fileName) && segmentsOf(name).at(-1) === fileName);
+  for (const start of segments.keys()) {
+    const ending = segments.slice(start).join('/');
+    const exact = namesakes.filter((name) => segmentsOf(name).join('/') === ending);
+    if (exact.length > 0) return exact;
+  }
+  return namesakes;
+}
+
+function segmentsOf(path: string): string[] {
+  return path.split(/[\\/]/).filter((segment) => segment !== '' && segment !== '.');
 }
 
 /** Node decodes every invalid byte as U+FFFD, so two such files could pass as one. */

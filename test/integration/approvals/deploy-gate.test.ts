@@ -1,6 +1,6 @@
 import { execSync } from 'node:child_process';
 import { generateKeyPairSync, hash, sign } from 'node:crypto';
-import { appendFileSync, copyFileSync, existsSync, readFileSync, writeFileSync } from 'node:fs';
+import { appendFileSync, copyFileSync, existsSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, it, vi } from 'vitest';
 import { parse, stringify } from 'yaml';
@@ -349,11 +349,14 @@ describe('the gate', () => {
       flags: '',
     };
     await change(state);
-    save('case', state.file);
+    mkdirSync(path('case'), { recursive: true });
+    save('case/app.tar', state.file);
     save('case.sig', state.signature);
     save('case.proof', typeof state.proof === 'string' ? state.proof : JSON.stringify(state.proof));
     save('case.yaml', stringify(state.trust, { aliasDuplicateObjects: false }));
-    const { code, out, err } = await run(`verify ${KEY} case --trust case.yaml${state.flags}`);
+    const { code, out, err } = await run(
+      `verify ${KEY} case/app.tar --signature case.sig --proof case.proof --trust case.yaml${state.flags}`,
+    );
     return { code, printed: out + err };
   }
 
@@ -470,10 +473,11 @@ describe('several files', () => {
 
   // biome-ignore format: one case on each line
   it.each([
-    ['approved files', 0, '', NAMED, '3 files, each by its content'],
+    ['approved files', 0, '', NAMED, '3 files, each on its own'],
     ['a glob that matches their proofs', 0, '', `r/dist/app.sig ${NAMED} r/dist/app.proof`, '3 files'],
     ['a file that only looks like a signature', 2, 'touch app.sig.sig', `${NAMED} r/dist/app.sig r/dist/app.sig.sig`, 'cannot read'],
     ['one changed file', 4, 'echo x > debug', NAMED, 'refuses 1 of 3 files:\n  r/dist/debug: the signature is not'],
+    ['a renamed debug build among them', 4, RENAMED, NAMED, 'r/dist/app: its content is listed as `./dist/debug`'],
     ['a pipe as a signature', 2, 'rm app.sig; mkfifo app.sig', NAMED, 'a pipe or a device'],
     ['a device as the only file', 2, 'ln -sf /dev/null app', 'r/dist/app', 'a pipe or a device'],
     ['a file and a link to it', 2, 'ln -s app link', `${NAMED} r/dist/link`, 'is given twice'],

@@ -163,7 +163,8 @@ describe('the provenance', () => {
     'npm run package:sign --': 'node deploy/release/main.ts sign',
     'npm run package:verify --': 'node deploy/release/main.ts verify',
   };
-  const VERIFY = 'node deploy/release/main.ts verify --public-key ../release-key.pub';
+  const VERIFY =
+    'node deploy/release/main.ts verify --public-key ../release-key.pub --commit "$(git rev-parse HEAD)"';
 
   test('verifies when Lastmile has signed it', async () => {
     const instance = await startInstance();
@@ -173,6 +174,10 @@ describe('the provenance', () => {
       await instance.stop();
     }
     expect(await guide.run(VERIFY)).toMatchObject({ code: 0 });
+    expect(await guide.run(VERIFY.replace(/ --commit .*/, ''))).toMatchObject({
+      code: 1,
+      printed: expect.stringContaining('--commit'),
+    });
   });
 
   test('verifies when a key in a file has signed it', async () => {
