@@ -4,6 +4,7 @@ import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, beforeAll, expect, it } from 'vitest';
 import { reissueCertificate } from '../../../broker/server/ca/pki.ts';
+import { typeIn } from '../../fakes/commands/terminal.ts';
 import { type RunningInstance, runLastmile, startInstance } from '../../fakes/instance/instance.ts';
 import { BILLING, fingerprint, PAYMENTS } from '../../fakes/instance/instance-clients.ts';
 
@@ -45,8 +46,24 @@ it('freezes a key that it finds in the log or a file, across a crash, until both
   await sign('renewed');
 });
 
-it('says when a subject was last seen, or names the nearest one', async () => {
-  expect(await change('freeze', 'workload', `${PAYMENTS}s`)).toContain(`Did you mean ${PAYMENTS}?`);
+it.each([
+  ['workload', `${PAYMENTS}s`, `Did you mean ${PAYMENTS}?`],
+  ['subject', `${PAYMENTS}2`, `Did you mean ${PAYMENTS}?`],
+])('exits 5 for the unknown %s %s, which it freezes all the same', async (kind, subject, warning) => {
+  const words = ['freeze', kind, subject, '--reason', 'INC-1', '--as', 'operator', '--instance', '.'];
+  expect(await typeIn(instance.directory, words)).toMatchObject({
+    code: 5,
+    err: expect.stringContaining(warning),
+  });
+  expect(await run('freezes', '--as', 'operator')).toContain(subject);
+});
+
+it('exits 5 for a fingerprint with one wrong digit', async () => {
+  const mistyped = fingerprint(instance, 'payments').replace(/^./, (digit) => (digit === '0' ? '1' : '0'));
+  await expect(change('freeze', 'credential', mistyped)).rejects.toThrow('stops no caller that is known');
+});
+
+it('says when a subject was last seen, and accepts an unseen workload that resembles no other', async () => {
   expect(JSON.parse(await change('freeze', 'workload', BILLING, '--json'))[0].match).toEqual({ gaps: [] });
   expect(await change('freeze', 'key', 'payments/jwt')).toContain('last seen');
   expect(await change('freeze', 'token', 'b')).toContain('last seen');

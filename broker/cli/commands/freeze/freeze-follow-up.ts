@@ -8,7 +8,7 @@ import { withHistory } from '../../investigation/query/open-history.ts';
 import type { ConnectionFlags } from '../../shared/connection.ts';
 import type { CliContext } from '../../shared/context.ts';
 import { printable, write } from '../../shared/output.ts';
-import { findMatch, type Match, matchText } from './freeze-match.ts';
+import { findMatch, type Match, matchText, withMistyping } from './freeze-match.ts';
 
 /** One element of `freeze --json`. `followUp` completes it in place. */
 export interface Frozen {
@@ -63,6 +63,10 @@ export async function followUp(
       (await client.admin('ListTokens', {})).tokens.find(({ name }) => name === token)?.serial || token;
     for (const one of all) {
       one.match = await findMatch({ history, serialOf }, one.kind, one.subject, one.credentialKeys);
+    }
+    for (const one of all) {
+      if (one.match)
+        one.match = await withMistyping({ ...opened, history }, one.kind, one.subject, one.match);
     }
     for (const one of keyless()) {
       const text = await firstIn(history, (log) => sharedKeyWarning(log, one.subject));

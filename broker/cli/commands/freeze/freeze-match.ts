@@ -7,11 +7,14 @@ import { claimDimension, type Dimension } from '../../../audit/query/dimensions.
 import type { NamedLog } from '../../../audit/query/multi-log.ts';
 import { countAll, firstEntries, type LogQueries } from '../../../audit/query/queries.ts';
 import { nearestNames } from '../../../common/text/nearest-names.ts';
+import { missingNames } from '../../../evidence/query/unknown-names.ts';
 
 export interface Match {
   /** RFC 3339. */
   readonly lastSeen?: string | undefined;
   readonly nearest?: string | undefined;
+  /** Set if the subject is probably mistyped, so that the freeze stops nobody. */
+  readonly isMistyped?: true;
   /** Why the search may have missed entries. */
   readonly gaps: readonly string[];
 }
@@ -39,6 +42,9 @@ const DIMENSIONS: Readonly<Record<string, readonly Dimension[]>> = {
   issuer: ['issuer'],
   rule: ['rule'],
 };
+
+/** The kinds for which the broker accepts any well-formed subject. */
+const ANY_NAME_KINDS = ['workload', 'subject', 'credential', 'claim'];
 
 /** Never rejects: a query that fails becomes a gap. `keys` are the public keys that are frozen with a credential. */
 export async function findMatch(
@@ -88,6 +94,29 @@ export async function findMatch(
     .catch(noteFailure);
   for (const gap of answer?.gaps ?? []) gaps.add(shortText(gap));
   return { ...match, gaps: [...gaps] };
+}
+
+/**
+ * Marks a subject that the broker does not know, but that resembles one that it does. A name that resembles none may
+ * be a workload that a wildcard admits, and that has not called yet. The broker refuses unknown subjects of other kinds.
+ */
+export async function withMistyping(
+  sources: Parameters<typeof missingNames>[0],
+  kind: string,
+  subject: string,
+  match: Match,
+): Promise<Match> {
+  if (match.lastSeen !== undefined || !ANY_NAME_KINDS.includes(kind)) return match;
+  const resembling = (nearest?: string): Match =>
+    nearest === undefined ? match : { ...match, nearest, isMistyped: true };
+  if (kind === 'credential' || kind === 'claim') return resembling(match.nearest);
+  let hasFailed = false;
+  const onFailure = (): void => {
+    hasFailed = true;
+  };
+  const [missing] = await missingNames(sources, [{ kind: 'workload', name: subject }], { onFailure });
+  const isInPolicy = missing === undefined && !hasFailed;
+  return isInPolicy ? match : resembling(match.nearest ?? missing?.nearest[0]);
 }
 
 function shortText({ cause, message }: Gap): string {

@@ -224,7 +224,10 @@ export class Player {
 
   async #json(profile: string, line: string) {
     const { code, out, printed } = await this.attempt(profile, `${line} --json`);
-    if (code !== 0) throw new Error(`lastmile ${line} --as ${profile} ended with ${code}:\n${printed}`);
+    // A history may freeze somebody who has never logged in.
+    const looksMistyped = code === 5 && line.startsWith('freeze ') && JSON.parse(out)[0].match.isMistyped;
+    if (code !== 0 && !looksMistyped)
+      throw new Error(`lastmile ${line} --as ${profile} ended with ${code}:\n${printed}`);
     return JSON.parse(out);
   }
 
