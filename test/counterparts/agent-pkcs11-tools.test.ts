@@ -176,7 +176,7 @@ counterpart('PKCS#11 tools through lastmile-agent', NEEDS, () => {
       );
     await sign('release-ec', `-in 0.${type} -out 1.${type}`);
     await sign('release-rsa', `-nest -TSA-certs tsa.pem -TSA-key tsa.key -in 1.${type} -out 2.${type}`);
-    const findings = await find(`--signature 1.${type} 2.${type}`);
+    const findings = await find(`--signature 1.${type} 2.${type}`, 5);
     expect(findings.map(({ entries }) => entries[0].key)).toEqual(
       ['release-ec', 'release-ec', 'release-rsa'].map((key) => `billing/${key}`),
     );
@@ -197,7 +197,7 @@ counterpart('PKCS#11 tools through lastmile-agent', NEEDS, () => {
         `lastmile-agent exec --as billing -- openssl cms -sign -engine pkcs11 -keyform engine -inkey pkcs11:object=billing/release-ec -signer certs/release-ec.pem -in CONTENT ${form} -out "it's ${i}"`,
       );
     }
-    const findings = await find('--signature it*');
+    const findings = await find('--signature it*', 5);
     expect(findings).toHaveLength(forms.length);
     for (const { uncheckedContent } of findings) await shell(uncheckedContent.verifyWith);
   });

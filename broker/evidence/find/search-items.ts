@@ -77,14 +77,17 @@ function plainItems(bytes: Buffer, file: string, onLeftOut?: (item: string) => v
 export function signerItems(signed: SignedFile, file: string): SearchItem[] {
   const { format, signatures, problem } = signed;
   const empty = { name: file, isSignature: true, input: [], output: [], artifact: [] };
-  const items = signatures.map(
-    (signature, i): SearchItem => ({
+  const items = signatures.map((signature, i): SearchItem => {
+    const digests = signature.forms.flatMap(digestsOf);
+    // Anyone can copy a signature into another package. A detached CMS file has no content to replace.
+    const isWholeFile = signature.verifier.startsWith('cms ') && signature.isDetached === true;
+    return {
       ...empty,
       name: signatures.length === 1 ? file : `${file}, signature ${i + 1} (${signature.place})`,
-      output: signature.forms.flatMap(digestsOf),
+      ...(isWholeFile ? { output: digests } : { embedded: digests }),
       verifyWith: verifyCommand(signature, file),
-    }),
-  );
+    };
+  });
   if (problem !== undefined) return [...items, { ...empty, doubt: unreadableText(signed, file) }];
   if (items.length > 0) return items;
   return [

@@ -76,7 +76,7 @@ export async function signJar(shell: Shell): Promise<string> {
     'openssl cms -verify -binary -inform DER -in META-INF/RELEASE.RSA -content META-INF/RELEASE.SF -CAfile certs/ca.pem -out /dev/null',
   );
   const [, entry] = await shell.run(
-    'lastmile audit find --signature app.jar --key release/jar --as auditor',
+    'lastmile audit find --signature META-INF/RELEASE.RSA --key release/jar --as auditor',
     /approved by: +alice, bob.*entry: +(\d+)/s,
   );
   await shell.excerpt(

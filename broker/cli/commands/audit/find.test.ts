@@ -31,6 +31,7 @@ it("reports an incomplete search when another broker's log may hold the signatur
 
 describe('a signed file', () => {
   const [OURS, FOREIGN, UNREAD] = [1, 2, 3].map((fill) => Buffer.alloc(256, fill));
+  const KEY = 'release/files';
   const COMMIT = '7'.repeat(40);
   const cms = (...signatures) => signedData(signatures.map((one) => signerInfo(one)));
   const pem = (signature) => `-----BEGIN CMS-----\n${cms(signature).toString('base64')}\n-----END CMS-----\n`;
@@ -66,6 +67,7 @@ describe('a signed file', () => {
     await log.append(use(OURS, votes));
     const whole = {
       performed: 'yes',
+      key: KEY,
       input: digest('message', RELEASE),
       output: digest('signature', 'other'),
     };
@@ -87,9 +89,11 @@ describe('a signed file', () => {
 
   it.each(FORMATS)('names its origin, and leaves the content to `%s`', async (command, signed) => {
     const story = `by: +\\S+/ci.*rule: +releases.*approved by: +alice, bob.*commit: +${COMMIT}.*\n  ${command}[^\n]* app`;
+    const isDetached = command.startsWith('openssl');
+    const label = isDetached ? 'made here \\(content not checked\\)' : 'SIGNATURE ONLY';
     expect(await find('--signature', signed(OURS))).toMatchObject({
-      code: 0,
-      out: expect.stringMatching(new RegExp(`^app: made here \\(content not checked\\).*${story}`, 's')),
+      code: isDetached ? 0 : 5,
+      out: expect.stringMatching(new RegExp(`^app: ${label}.*${story}`, 's')),
     });
     expect(await find('--file', signed(OURS))).toMatchObject({
       code: 5,
@@ -108,9 +112,21 @@ describe('a signed file', () => {
   });
 
   it('names only the signer of the whole file if its own digest was signed', async () => {
-    const { code, out } = await find('--file', RELEASE);
+    const { code, out } = await find('--file', RELEASE, '--key', KEY);
     expect([code, out.split('\n')[0], out.match(/^by: .*/gm).length]).toEqual([0, 'app: made here', 1]);
     expect(out).not.toContain('not checked');
+  });
+
+  it('does not pass for signed content until the key is named', async () => {
+    const sha256 = hash('sha256', RELEASE);
+    const byDigest = (...more) =>
+      cli.run(['audit', 'find', '--directory', 'log', '--digest', sha256, ...more]);
+    const unnamed = { code: 5, err: expect.stringContaining(`signed with ${KEY}, but no option says`) };
+    expect(await find('--file', RELEASE)).toMatchObject(unnamed);
+    expect(await byDigest()).toMatchObject(unnamed);
+    expect(await byDigest('--key', KEY)).toMatchObject({ code: 0 });
+    expect(await byDigest('--key', 'release/other')).toMatchObject({ code: 4 });
+    expect(await find('--signature', OURS, '--digest', sha256)).toMatchObject(unnamed);
   });
 
   it('is an ordinary file if it has no signature', async () => {
@@ -135,13 +151,13 @@ describe('a signed file', () => {
     const { findings } = JSON.parse((await find('--signature', rpm(OURS), '--json')).out);
     expect(findings).toMatchObject([
       {
-        verdict: 'made',
+        verdict: 'signature-only',
         uncheckedContent: { verifyWith: "rpmkeys --checksig --verbose --define '_pkgverify_level all' app" },
         attributions: [{ approvers: ['alice', 'bob'], commits: [{ commit: COMMIT, issuer: 'github' }] }],
       },
     ]);
     expect((await find('--signature', rpm(OURS), '--format', 'csv')).out).toMatch(
-      /failed,approvers,commit,content\s+(made,app,.*,not checked\s+){2}$/,
+      /failed,approvers,commit,content\s+(signature-only,app,.*,not checked\s+){2}$/,
     );
   });
 
@@ -152,8 +168,11 @@ describe('a signed file', () => {
   it('is read above the limit of a signature file, and from standard input', async () => {
     const stdin = zip({ 'META-INF/A.EC': cms(OURS), large: Buffer.alloc(5 << 20) }, 'store');
     const piped = (option) => cli.run(['audit', 'find', '--directory', 'log', option, '-'], { stdin });
-    expect(await find('--signature', stdin)).toMatchObject({ code: 0 });
-    expect(await piped('--signature')).toMatchObject({ code: 0 });
+    expect(await find('--signature', stdin)).toMatchObject({ code: 5 });
+    expect(await piped('--signature')).toMatchObject({
+      code: 5,
+      out: expect.stringContaining('SIGNATURE ONLY'),
+    });
     expect(await piped('--file')).toMatchObject({ code: 5, out: expect.stringContaining('SIGNATURE ONLY') });
     expect(await find('--signature', Buffer.alloc(5 << 20))).toMatchObject({ code: 2 });
   });
@@ -179,7 +198,7 @@ describe('a signed file', () => {
         total: entries.length,
         entries: JSON.stringify(filter).includes(entry.output.sha256) ? entries : [],
       }));
-      writeFileSync(cli.path('app'), rpm(signature));
+      writeFileSync(cli.path('app'), cms(signature));
       return cli.run(['audit', 'find', '--signature', 'app', ...more]);
     };
     expect(await run(UNREAD)).toMatchObject({ code: 0, err: expect.stringMatching(/note: .*accepted/) });
