@@ -81,7 +81,8 @@ function addList(certificates: Command, context: CliContext): void {
       const older = {
         what: 'older certificates',
         advice: `for the next page, add --before ${continueBefore}`,
-      };
+        isBeyondLimit: true,
+      } as const;
       // After the first page, the total also counts the newer certificates.
       return [flags.before ? older : { ...older, count: Math.max(1, total - shown.length) }];
     },

@@ -1,6 +1,7 @@
 /** Runs every command that asks the broker: it parses, connects, prints the result and sets the exit code. */
 
 import type { Command } from 'commander';
+import { CliError, EXIT } from '../../common/errors/cli-error.ts';
 import type { Omission } from '../../evidence/shared/omissions.ts';
 import type { CliContext } from '../shared/context.ts';
 import {
@@ -109,6 +110,7 @@ async function execute<A, O, Flags, Client, Prepared, Result>(
 ): Promise<void> {
   const noticed = new Map<string, Omission>();
   const omit = (omission: Omission): unknown => noticed.set(omission.what, omission);
+  const leftOut = (): Omission[] => [...noticed.values()].filter(({ count }) => count !== 0);
   const context: CliContext = { ...outer, omit, onResponse: cutObserver(omit) };
   const flags = command.opts<FlagsOf<O> & Flags & { readonly json?: boolean }>();
   const say = async (text: string): Promise<void> => {
@@ -121,11 +123,21 @@ async function execute<A, O, Flags, Client, Prepared, Result>(
     const result = await declared.run(client, input);
     const omissions = (): Omission[] => {
       for (const omission of declared.omissions?.(result, input) ?? []) omit(omission);
-      return [...noticed.values()].filter(({ count }) => count !== 0);
+      return leftOut().map(({ isBeyondLimit: _isBeyondLimit, ...shown }) => shown);
     };
     const isFormatGiven = command.getOptionValueSource('format') === 'cli';
     await printResult(result, { views: declared, input, context, flags, isFormatGiven, omissions });
     await declared.verdict?.(result, input);
+    if (flags.json === true && command.getOptionValueSource('limit') === 'default') requireUncut(leftOut());
   };
   await declared.connection.open(context, flags, answer, command);
+}
+
+/** A script that chose no limit takes the list for the whole. @throws CliError with exit code 5 */
+function requireUncut(omissions: readonly Omission[]): void {
+  const cut = omissions.find(({ isBeyondLimit }) => isBeyondLimit);
+  if (cut === undefined) return;
+  throw new CliError(EXIT.incomplete, `the default limit cut the list, which lacks ${cut.what}`, {
+    advice: [cut.advice ?? [], 'to accept one page, give --limit'].flat(),
+  });
 }

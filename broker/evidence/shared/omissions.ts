@@ -9,6 +9,8 @@ export interface Omission {
   readonly count?: number;
   /** How to get them, such as `--all lists them`. */
   readonly advice?: string;
+  /** Set if `--limit` cut these from the list that the user asked for. It is not printed. */
+  readonly isBeyondLimit?: true;
 }
 
 export function omissionLines(omissions: readonly Omission[]): string {

@@ -62,11 +62,22 @@ afterAll(() => instance?.stop());
 it('`audit query` shows the total number of matches and how to get the next page, and --all exports each entry once', async () => {
   const first = await type(`audit query ${RELEASES} --limit 2`);
   expect(first.err).toContain(`2 of ${SIGNED} entries`);
-  const second = await done(`audit query ${RELEASES} --json ${/--before \d+/.exec(first.out)}`);
+  const second = await done(`audit query ${RELEASES} --limit 2 --json ${/--before \d+/.exec(first.out)}`);
   expect(JSON.parse(second)).toMatchObject({ total: SIGNED - 2, isTotalExact: true, scoped: false });
   const all = records(await done(`audit query ${RELEASES} --all --oldest-first --format jsonl`));
   expect([all.length, new Set(all.map(({ leaf }) => leaf)).size]).toEqual([SIGNED, SIGNED]);
   expect((await type('audit query --rule nobody')).err).toMatch(/^0 entries and no more/);
+});
+
+it('a script that chose no limit gets every entry, or exit code 5', async () => {
+  const cut = await type(`audit query ${RELEASES} --json`);
+  expect([cut.code, JSON.parse(cut.out).entries.length]).toEqual([5, 50]);
+  expect(JSON.parse(cut.out).omissions).toEqual([
+    { what: 'older entries', count: SIGNED - 50, advice: expect.any(String) },
+  ]);
+  expect(await type(`audit query ${RELEASES} --json --limit 50`)).toMatchObject({ code: 0 });
+  expect(await type(`audit query ${RELEASES}`)).toMatchObject({ code: 0 });
+  expect(records(await done(`audit query ${RELEASES} --format jsonl`))).toHaveLength(SIGNED);
 });
 
 it('`audit query --all --json` exits 2 and names the format that prints every entry', async () => {
@@ -129,7 +140,7 @@ it('`audit find` looks up raw and DER signatures and signed files', async () => 
   expect(await done('audit find --signature raw.sig der.sig')).toMatch(
     /made here +raw.sig.*\nmade here +der.sig/,
   );
-  expect(await done('audit find --file -', 'release 0')).toMatch(
+  expect(await done('audit find --file - --key payments/jwt', 'release 0')).toMatch(
     /by: +spiffe.*on behalf of.*rule: .*alice.*evidence: .*oidc from people.*firmware.*software: +Lastmile/s,
   );
   expect(await type(`audit find --signature raw.sig --workload ${BILLING}`)).toMatchObject({
@@ -168,7 +179,10 @@ it('`audit find` checks a large digest list, and rejects a malformed or empty on
   expect(code).toBe(4);
   expect(err).toContain(`${SIGNED} made here, 1 not found`);
   expect(out).toContain(`\r\nnot-found,'=app ${SIGNED}.tgz,0,`);
-  await done('audit find --digests -', `# signed\nSHA256 (app) = ${hash('sha256', 'release 1')}`);
+  await done(
+    'audit find --digests - --key payments/jwt',
+    `# signed\nSHA256 (app) = ${hash('sha256', 'release 1')}`,
+  );
   expect(await type('audit find --digests -', '\nabc  app')).toMatchObject({
     code: 2,
     err: expect.stringContaining('standard input:2'),

@@ -104,7 +104,11 @@ export const TENANT: Actions = {
       const { code } = await deployment.network.command(host, OWNER, line.split(' '));
       if (code === 0) model.verdicts.violation('restriction-lost', `a tenant's owner may run \`${line}\``);
     }
-    const { printed } = await world.command(host, pick(['keys list', 'audit query --kind key-use']), OWNER);
+    const { printed } = await world.command(
+      host,
+      pick(['keys list', 'audit query --kind key-use --limit 50']),
+      OWNER,
+    );
     if (printed.includes('"app/'))
       model.verdicts.violation('restriction-lost', "a tenant's owner sees other keys");
     return true;

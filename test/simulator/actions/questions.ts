@@ -157,7 +157,7 @@ export const QUESTIONS: Actions = {
   ),
 
   'ask-revocations': action(0.5, ({ world }) =>
-    askEveryBroker(world, 'certificates list --revoked', (answer, { certificates = [] }) =>
+    askEveryBroker(world, 'certificates list --revoked --limit 1000', (answer, { certificates = [] }) =>
       answer.checkListing(
         'revoke',
         certificates.map(({ serial }) => serial),

@@ -29,7 +29,7 @@ export function addPolicyLimits(policy: Command, context: CliContext): void {
       omitted,
     }),
     omissions: ({ omitted }) => [
-      { what: 'counters', count: omitted, advice: 'name a limit, or raise --limit' },
+      { what: 'counters', count: omitted, advice: 'name a limit, or raise --limit', isBeyondLimit: true },
     ],
     verdict({ isStale }) {
       if (!isStale) return;

@@ -61,7 +61,7 @@ function olderActivations(listed: readonly PolicyActivation__Output[], limit: nu
   if (listed.at(-1)?.before === '') return [];
   const what = 'older activations';
   if (listed.length >= MAX_ACTIVATIONS) return [{ what }];
-  return listed.length < limit ? [] : [{ what, advice: 'raise --limit' }];
+  return listed.length < limit ? [] : [{ what, advice: 'raise --limit', isBeyondLimit: true }];
 }
 
 function activationText(activation: PolicyActivation__Output): string {

@@ -85,7 +85,14 @@ async function readTrail(context: CliContext, flags: Flags): Promise<Answer> {
   return {
     json: trail,
     text: () => trailText(trail),
-    omissions: [{ what: 'older entries', count: older, advice: 'use --limit or --out for the rest' }],
+    omissions: [
+      {
+        what: 'older entries',
+        count: older,
+        advice: 'use --limit or --out for the rest',
+        isBeyondLimit: true,
+      },
+    ],
     verdict: () => requireComplete(gaps, () => adviceFor(gaps, checked)),
   };
 }

@@ -195,8 +195,8 @@ export class Listing implements QueryAnswer {
     const what = this.#flags.oldestFirst ? 'newer entries' : 'older entries';
     const all = this.#flags.json ? '--all --format jsonl' : '--all';
     const advice = `${this.#nextPage()}, or use ${all}`;
-    if (isTotalExact) return [{ what, count, advice }];
-    return [{ what: count > 0 ? what : `any ${what}`, advice }];
+    if (isTotalExact) return [{ what, count, advice, isBeyondLimit: true }];
+    return [{ what: count > 0 ? what : `any ${what}`, advice, isBeyondLimit: true }];
   }
 
   #nextPage(): string {

@@ -28,12 +28,12 @@ export const QUERY_OPTIONS = {
   },
   '--until <time>': { help: 'end of the period, exclusive; same formats as --since', parse: timeOrAgo },
   '--limit <n>': {
-    help: 'maximum number of entries to show; a CSV has all unless this is given',
+    help: 'maximum number of entries to show; CSV, JSON Lines and OCSF have all unless this is given',
     parse: positiveInteger,
     default: DEFAULT_LIMIT,
   },
   '--all': {
-    help: 'show all matching entries, for example to export them with --format',
+    help: 'show all matching entries',
     conflicts: ['limit'],
   },
   '--before <leaf>': { help: 'show only entries before this leaf index', parse: positiveInteger },

@@ -29,7 +29,7 @@ export function addAuditQuery(audit: Command, context: CliContext): void {
     summary: 'list or count entries',
     aliases: ['list'],
     description:
-      'List matching audit entries, newest first, or count them. The total goes to standard error. Exit code 5 if the period starts before the log does.',
+      'List matching audit entries, newest first, or count them. The total goes to standard error. Exit code 5 if the period starts before the log does, or if the default limit cuts the list of --json.',
     examples: [
       'lastmile audit query --key payments/jwt --decision deny --since 2h',
       'lastmile audit query --kind key-use --decision allow --since 30d --count-by workload,key,rule',
@@ -43,11 +43,11 @@ export function addAuditQuery(audit: Command, context: CliContext): void {
     prepare: checkedFilter,
     async run(opened, { flags, command, prepared }): Promise<QueryAnswer> {
       const filter = await withSerialsIn(opened, prepared);
-      // A spreadsheet cannot show that it is only the first page.
-      const isWholeCsv = flags.format === 'csv' && command.getOptionValueSource('limit') === 'default';
+      // An exported file cannot show that it is only the first page.
+      const isWholeExport = flags.format !== 'table' && command.getOptionValueSource('limit') === 'default';
       async function query(selected: Filter, linkOf?: LinkOf): Promise<QueryAnswer> {
         if (isCount(flags)) return await countEntries(opened, selected, flags);
-        return new Listing(opened, selected, isWholeCsv ? { ...flags, all: true } : flags, linkOf);
+        return new Listing(opened, selected, isWholeExport ? { ...flags, all: true } : flags, linkOf);
       }
       if (flags.person === undefined) return await query(filter);
       // Loaded here, because most queries read no policy.
