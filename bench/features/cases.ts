@@ -94,9 +94,14 @@ export const SECTIONS: readonly Section[] = [
       command('sign', `lastmile sign payments/jwt data ${AS} --out data.sig`, DIGEST),
       command('verify', `lastmile verify payments/jwt data ${AS} --signature data.sig`, DIGEST),
       command('sign-files', `lastmile sign-files payments/jwt data ${AS}`, DIGEST),
-      command('audit find', 'lastmile audit find --file data --as auditor', THREE_DIGESTS, {
-        before: `lastmile sign payments/jwt data ${AS}`,
-      }),
+      command(
+        'audit find',
+        'lastmile audit find --file data --key payments/jwt --as auditor',
+        THREE_DIGESTS,
+        {
+          before: `lastmile sign payments/jwt data ${AS}`,
+        },
+      ),
       command(
         'encrypt',
         `lastmile encrypt payments/data data ${AS} --out data.lm`,
@@ -279,7 +284,7 @@ export const SECTIONS: readonly Section[] = [
       lastmile audit query --all --format jsonl --as auditor >entries.jsonl`,
     cases: [
       command('audit query', 'lastmile audit query --all --format jsonl --as auditor', PARSE_ENTRIES),
-      command('audit verify', 'lastmile audit verify --as auditor', PARSE_ENTRIES),
+      command('audit verify', 'lastmile audit verify --verifier-key @log.vkey --as auditor', PARSE_ENTRIES),
       command(
         'audit bundle',
         'lastmile audit bundle --workload spiffe://example.org/ns/payments/sa/api --from 1d --out bundle --as auditor',

@@ -117,7 +117,7 @@ export async function currentCommandResults(): Promise<readonly string[]> {
 
   await run('audit query', 'audit query --key payments/jwt --operation sign --limit 1 --as auditor');
   await run('audit show', `audit show ${signed?.log?.leafIndex} --as auditor`);
-  await run('audit verify', 'audit verify --as auditor');
+  await run('audit verify', 'audit verify --verifier-key @log.vkey --as auditor');
   await run('audit impact', `audit impact --workload ${PAYMENTS} --as auditor`);
   await run('audit bundle', `audit bundle --workload ${PAYMENTS} --from 1d --out bundle --as auditor`);
   await run('backup create', 'backup create backup --as operator');

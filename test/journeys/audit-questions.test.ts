@@ -367,7 +367,7 @@ describe('a departure', () => {
         `audit query --person gus --since ${afterLeaving} --count-by workload`,
       );
       expect(groups).toMatchObject([{ workload: GUS, allowed: 0, denied: 6 }]);
-      expect(await erin.run('audit verify')).toMatch(/^result: +valid$/m);
+      expect(await erin.run('audit verify --verifier-key @log.vkey')).toMatch(/^result: +valid$/m);
     },
     { time: () => afterLeaving },
   );

@@ -8,6 +8,7 @@
 
 import { setTimeout as sleep } from 'node:timers/promises';
 import { afterAll, afterEach, beforeAll, beforeEach, expect, it } from 'vitest';
+import { pinOf } from '../fakes/commands/pinned-key.ts';
 import type { HidingCryptoki } from '../fakes/modules/hiding-cryptoki.ts';
 import { hex } from './clients/driver.ts';
 import { keepSigning } from './clients/load.ts';
@@ -188,9 +189,11 @@ it('answers KEY_UNUSABLE, and moves no caller, once every member lacks the key',
 
 it("verifies every member's audit log, which has one result for each budget and approval", async () => {
   for (const site of estate.sites) {
-    await eventually(async () =>
-      expect(await site.as('operator').run('audit verify')).toMatch(/result: +valid/),
-    );
+    const operator = site.as('operator');
+    await eventually(async () => {
+      const pin = pinOf(await operator.run('audit verifier-key'));
+      expect(await operator.run(`audit verify ${pin}`)).toMatch(/result: +valid/);
+    });
   }
   for (const key of ['budget', 'approved']) {
     const uses = await estate.uses(`--key ${key}`);

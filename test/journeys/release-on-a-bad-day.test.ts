@@ -7,6 +7,7 @@
 
 import { existsSync } from 'node:fs';
 import { afterAll, beforeAll, expect, it } from 'vitest';
+import { pinOf } from '../fakes/commands/pinned-key.ts';
 import { eventually, Site, spiffeId } from './harness/site.ts';
 import { softHsmToken } from './harness/tokens.ts';
 
@@ -127,5 +128,5 @@ it('prints a command that changes the key whose name is an option, also after a 
   expect(await asOperator(`lastmile keys show -- ${DASHED}`)).toMatch(
     /^version: +2\n(?:.*\n){2}state: +active$/m,
   );
-  await operator.run('audit verify');
+  await operator.run(`audit verify ${pinOf(await operator.run('audit verifier-key'))}`);
 });

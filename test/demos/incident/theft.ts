@@ -55,6 +55,7 @@ export async function respondToTheft(instance: WeekInstance, transcript: Transcr
   const issuer = `https://localhost:${instance.publicationPort}/payments`;
   using _ = { [Symbol.dispose]: trustInstance(instance.directory) };
   await using admin = await operator(instance);
+  const { verifierKey } = await admin.audit('GetCheckpoint', { fresh: true });
   await issueSvid(instance, 'stolen', { spiffeId: PAYMENTS });
   const credential = fingerprint(instance, 'stolen');
   await using path = await NetworkPath.to([instance.workloadsPort], THIEF_ADDRESS);
@@ -129,7 +130,7 @@ export async function respondToTheft(instance: WeekInstance, transcript: Transcr
   await mkdir(out, { recursive: true });
   for (const extension of ['md', 'html'])
     await lastmile('incident', 'report', REFERENCE, '--out', join(out, `${REFERENCE}.${extension}`));
-  await lastmile('audit', 'verify');
+  await lastmile('audit', 'verify', '--verifier-key', verifierKey);
 
   transcript.step("Confirm: the workload's verdict, which the console shows too");
   transcript.say(await requireContained(instance));

@@ -2,6 +2,7 @@ import { createHash, createPublicKey, type KeyObject, verify } from 'node:crypto
 import { readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { type LastmileClient, LastmileError } from '../../../broker/client/client.ts';
 import type { ControlClient } from '../../../broker/client/control-client.ts';
+import { pinOf } from '../../fakes/commands/pinned-key.ts';
 import { runLastmile } from '../../fakes/instance/instance.ts';
 import {
   type At,
@@ -161,8 +162,10 @@ export async function wholeLog(client: ControlClient): Promise<ReadonlyMap<numbe
 }
 
 /** `lastmile audit verify` over the network. @throws Error with its output if verification fails */
-export function verifyAudit(instance: At): Promise<string> {
-  return runLastmile(['audit', 'verify', '--instance', instance.directory, '--as', 'operator', '--json']);
+export async function verifyAudit(instance: At): Promise<string> {
+  const as = ['--instance', instance.directory, '--as', 'operator'];
+  const pin = pinOf(await runLastmile(['audit', 'verifier-key', ...as]));
+  return await runLastmile(['audit', 'verify', pin, ...as, '--json']);
 }
 
 /** Process ids of all descendants. Linux. */

@@ -21,7 +21,7 @@ import { editYaml } from '../../fakes/instance-config.ts';
 
 const BUNDLE = 'tile/entries/001';
 const READERS = [
-  'audit verify --instance .',
+  'audit verify --instance . --verifier-key @log.vkey',
   'audit verify --directory audit --verifier-key @log.vkey',
   'audit fsck --directory audit',
   'audit query --directory audit --subject spiffe://example.org/old --since 60d --limit 600',
@@ -123,7 +123,8 @@ it('restores a broker from the compressed backup', async () => {
   );
   await editYaml(instance, (yaml) => yaml.setIn(['audit', 'origin'], origin));
   instance = await instance.serveAgain();
-  await run('audit verify --instance .');
+  await run('audit verifier-key --out restored.vkey --instance .');
+  await run('audit verify --instance . --verifier-key @restored.vkey');
   expect(await run('audit query --count-by workload --since 60d --also ./old-audit --instance .')).toContain(
     'example.org/old',
   );

@@ -2,6 +2,7 @@
 
 import { afterAll, beforeAll, expect, it } from 'vitest';
 import type { ControlClient } from '../../../broker/client/control-client.ts';
+import { pinOf } from '../../fakes/commands/pinned-key.ts';
 import { type RunningInstance, runLastmile, startInstance } from '../../fakes/instance/instance.ts';
 import {
   entries,
@@ -171,7 +172,8 @@ it('reports a token without a usage counter in `status` and `audit verify`', asy
   expect((await status(admin)).warnings).toContainEqual(
     expect.stringMatching(/^cannot detect direct HSM access: .* token b;/),
   );
-  const verified = await lastmile('auditor', 'audit', 'verify');
+  const pin = pinOf(await lastmile('auditor', 'audit', 'verifier-key'));
+  const verified = await lastmile('auditor', 'audit', 'verify', pin);
   expect(verified).toMatch(/^cannot detect direct HSM access: .* token b$/m);
   expect(verified).toContain(`token a was compared with its log ${shim.log}`);
   expect(verified.match(/^finding: direct HSM access/gm)).toHaveLength(5);

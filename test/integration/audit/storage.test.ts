@@ -5,6 +5,7 @@ import { cpSync, existsSync, mkdirSync, renameSync, rmSync, writeFileSync } from
 import { join } from 'node:path';
 import { afterAll, beforeAll, expect, it } from 'vitest';
 import { type LastmileConfig, loadConfig } from '../../../broker/server/config/config.ts';
+import { pinOf } from '../../fakes/commands/pinned-key.ts';
 import { typeIn } from '../../fakes/commands/terminal.ts';
 import { type RunningInstance, startInstance } from '../../fakes/instance/instance.ts';
 import { backdate } from '../../fakes/instance/instance-log.ts';
@@ -43,8 +44,10 @@ it('archives old entries after a reload, and reports a missing archive in `statu
   mkdirSync(at('archive'));
   await retain('7d');
   await expect.poll(() => existsSync(join(config.audit.directory, 'tile/entries/001')), PATIENT).toBe(false);
-  expect(await lastmile('audit verify')).toMatchObject(says('entries before 512 were pruned'));
   await lastmile('audit verifier-key --out log.vkey');
+  expect(await lastmile('audit verify --verifier-key @log.vkey')).toMatchObject(
+    says('entries before 512 were pruned'),
+  );
   await lastmile('audit checkpoint --heads');
   expect(await lastmile('audit monitor --once --state monitor.db --verifier-key @log.vkey')).toMatchObject(
     says('512 pruned and not read'),
@@ -92,7 +95,8 @@ it('stops serving when the log directory disappears, and restarts once it is bac
   expect(existsSync(rescued)).toBe(true);
   renameSync(at('away'), config.audit.directory);
   instance = await instance.serveAgain();
-  expect(await lastmile('audit verify')).toMatchObject({ code: 0 });
+  const pin = pinOf((await lastmile('audit verifier-key')).out);
+  expect(await lastmile(`audit verify ${pin}`)).toMatchObject({ code: 0 });
   expect(existsSync(rescued)).toBe(false);
   expect((await lastmile('status')).out).not.toContain('the state has seen');
 });

@@ -2,6 +2,7 @@ import { cp, readdir, readFile, rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import { DatabaseSync } from 'node:sqlite';
 import { afterAll, beforeAll, expect, it } from 'vitest';
+import { pinOf } from '../../fakes/commands/pinned-key.ts';
 import { type RunningInstance, runLastmile, startInstance } from '../../fakes/instance/instance.ts';
 
 // An operator has lost the disk of the log, and has an older backup of it.
@@ -89,7 +90,8 @@ it("`audit accept` saves a copy of a truncated audit log, records the operator's
     operation: 'log.accept',
     detail: { why: 'restored the backup of Sunday', finding: accepted.finding, remembered },
   });
-  expect(await runLastmile(['audit', 'verify', ...as])).toMatch(/^result: +valid$/m);
+  const pin = pinOf(await runLastmile(['audit', 'verifier-key', ...as]));
+  expect(await runLastmile(['audit', 'verify', pin, ...as])).toMatch(/^result: +valid$/m);
 });
 
 function run(...args) {

@@ -9,6 +9,7 @@ import { parseTlogProof, verifyTlogProof } from '../../../broker/audit/tlog/tlog
 import { verifyLog } from '../../../broker/audit/tlog/verify/verify-log.ts';
 import type { LastmileClient } from '../../../broker/client/client.ts';
 import type { ControlClient } from '../../../broker/client/control-client.ts';
+import { pinOf } from '../../fakes/commands/pinned-key.ts';
 import { type RunningInstance, runLastmile, startInstance } from '../../fakes/instance/instance.ts';
 import {
   BILLING,
@@ -171,7 +172,9 @@ describe('audit verify', () => {
   afterAll(() => rm(scratch, { recursive: true, force: true }));
 
   it('verifies the log of a running broker', async () => {
-    const said = await runLastmile(['audit', 'verify', '--instance', instance.directory, '--as', 'operator']);
+    const audit = (...words: string[]) =>
+      runLastmile(['audit', ...words, '--instance', instance.directory, '--as', 'operator']);
+    const said = await audit('verify', pinOf(await audit('verifier-key')));
     expect(said).toMatch(/result:\s+valid\n/);
     expect(said).toContain('no witness cosigned this log');
   });

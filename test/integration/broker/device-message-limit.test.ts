@@ -98,7 +98,10 @@ it('`re-encrypt` converts a large ciphertext to envelope encryption after its ke
   expect(read('sealed')).toMatch(/^lastmile-envelope-v2/);
   await expectToDecrypt('all/moved', ' --associated-data row');
   expect(await run(line)).toMatchObject({ upToDate: 1 });
-  expect(await run('audit verify', 'auditor')).toMatchObject({ isSound: true });
+  const { verifierKeys } = await run('audit verifier-key', 'auditor');
+  expect(await run(`audit verify --verifier-key ${verifierKeys[0]}`, 'auditor')).toMatchObject({
+    isSound: true,
+  });
   expect((await run('audit list --key all/moved --decision deny', 'auditor')).entries).toEqual([]);
 });
 

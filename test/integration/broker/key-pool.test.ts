@@ -5,6 +5,7 @@
 import { readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, it, onTestFinished } from 'vitest';
+import { pinOf } from '../../fakes/commands/pinned-key.ts';
 import { typeIn } from '../../fakes/commands/terminal.ts';
 import { serveInstance, startInstance } from '../../fakes/instance/instance.ts';
 import { PAYMENTS, workload } from '../../fakes/instance/instance-clients.ts';
@@ -63,7 +64,7 @@ it('fills a pool, reports its claims, and spends its unclaimed keys in a restore
   const policy = readFileSync(join(directory, 'policy.yaml'), 'utf8');
   writeFileSync(join(directory, 'less.yaml'), policy.replace('claim-key, ', ''));
   expect((await run('policy diff less.yaml policy.yaml')).out).toContain('claim-key');
-  await lastmile('audit verify');
+  await lastmile(`audit verify ${pinOf(await lastmile('audit verifier-key'))}`);
   expect(await lastmile('workload add knot --key zones --allow claim-key --allow sign --dry-run')).toContain(
     'zones/*',
   );

@@ -3,6 +3,7 @@
 import { appendFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { afterAll, beforeAll, expect, it } from 'vitest';
+import { pinOf } from '../../fakes/commands/pinned-key.ts';
 import { typeIn } from '../../fakes/commands/terminal.ts';
 import { type InstancePerson, makePerson } from '../../fakes/instance/instance-people.ts';
 import { startPublishingInstance, trustInstance } from '../../fakes/instance/publishing-instance.ts';
@@ -80,5 +81,5 @@ lifecycle: [{ id: custody, methods: [Admin.DestroyKeyVersion], quorum: { approva
   const { events } = JSON.parse((await run('keys dossier minted/es256 --json')).out);
   const { leaf } = events.find(({ approvers }) => approvers?.length > 0);
   expect(await done(`audit show ${leaf} --as auditor --policy policy.yaml`)).toContain('alice');
-  await done('audit verify --as auditor');
+  await done(`audit verify --as auditor ${pinOf(await done('audit verifier-key --as auditor'))}`);
 }, 120_000);

@@ -10,6 +10,7 @@ import { afterAll, beforeAll, expect, it } from 'vitest';
 import { unaryProof } from '../../../broker/client/proof/make-proof.ts';
 import { codec } from '../../../broker/proto/codec.ts';
 import { attestSigningInput, signWithKey } from '../../../broker/proto/key-signature.ts';
+import { pinOf } from '../../fakes/commands/pinned-key.ts';
 import { typeIn } from '../../fakes/commands/terminal.ts';
 import { attestationOf, FakeIssuer } from '../../fakes/identity/issuers.ts';
 import { type RunningInstance, startInstance } from '../../fakes/instance/instance.ts';
@@ -176,7 +177,7 @@ it('an OIDC token stays bound to the client key that first presented it after an
     '',
   ]);
   expect(await lastmile('status')).toContain('the key of a bearer token');
-  await lastmile('audit verify');
+  await lastmile(`audit verify ${pinOf(await lastmile('audit verifier-key'))}`);
 });
 
 it('a reload of `attestation.self_signed` disables and re-enables clients with self-signed certificates', async () => {

@@ -6,6 +6,7 @@ import { type AddressInfo, createServer } from 'node:net';
 import { join } from 'node:path';
 import { describe, expect, onTestFinished, test } from 'vitest';
 import { defaultModules, linesOf } from '../../conformance/reference/loaded-code.ts';
+import { pinOf } from '../../fakes/commands/pinned-key.ts';
 import { typeIn } from '../../fakes/commands/terminal.ts';
 import { MAIN } from '../../fakes/instance/instance.ts';
 import { editYaml, putFile } from '../../fakes/instance-config.ts';
@@ -100,7 +101,8 @@ describe.runIf(process.getuid?.() === 0)('the code that a production broker load
       const atStart = broker.takeLoads();
       await broker.onboard();
       await broker.sign();
-      for (const line of ['status', 'keys list', 'audit list', 'audit verify']) await broker.run(line);
+      const verify = `audit verify ${pinOf(await broker.run('audit verifier-key'))}`;
+      for (const line of ['status', 'keys list', 'audit list', verify]) await broker.run(line);
       const later = broker.takeLoads();
       expect(onMainThread(later)).toEqual([]);
       expectOnly(['anomalies'], onMainThread(atStart));

@@ -6,6 +6,7 @@ import { afterAll, beforeAll, expect, it } from 'vitest';
 import type { ControlClient } from '../../../broker/client/control-client.ts';
 import { withOverrideProof } from '../../../broker/common/state-files/override-proof.ts';
 import { hashOf } from '../../fakes/approvals/governance-fixture.ts';
+import { pinOf } from '../../fakes/commands/pinned-key.ts';
 import { type RunningInstance, startInstance } from '../../fakes/instance/instance.ts';
 import { operator, PAYMENTS } from '../../fakes/instance/instance-clients.ts';
 import {
@@ -120,5 +121,6 @@ it('lets a proof of access to the host replace the votes once, and notifies of i
     await expect(activate(open, secret)).rejects.toMatchObject(denied);
   });
   await chat.until((all) => all.some(({ notice }) => notice.data['override'] === true));
-  expect(await lastmile(instance, ['audit', 'verify'])).toMatchObject({ code: 0 });
+  const pin = pinOf((await lastmile(instance, ['audit', 'verifier-key'])).out);
+  expect(await lastmile(instance, ['audit', 'verify', pin])).toMatchObject({ code: 0 });
 });

@@ -35,6 +35,9 @@ export class Answer {
           ({ gaps = [], acceptedGaps = [], unseen = '' }) =>
             gaps.length + acceptedGaps.length === 0 && unseen === '',
         );
+    // The simulated auditor pins no key, which alone makes `audit verify` exit 5.
+    if (code === INCOMPLETE && printed.includes('the log matches the key that the broker itself reports'))
+      return true;
     const text = `${this.#where} exits ${code}: ${printed.slice(-400)}`;
     if (code === VERIFICATION_FAILED) verdicts.violation('false-answer', text);
     else if (code === INCOMPLETE) verdicts.violationUnless(this.#causeOfGap(), 'false-alarm', text);

@@ -9,6 +9,7 @@ import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, it, vi } from 'vitest';
 import { VERSION } from '../../../broker/common/telemetry/version.ts';
 import { type ClusterBroker, type RunningCluster, startCluster } from '../../fakes/cluster/cluster.ts';
+import { pinOf } from '../../fakes/commands/pinned-key.ts';
 import { MAIN } from '../../fakes/commands/run-command.ts';
 import { BILLING, PAYMENTS, readProfile, refusal } from '../../fakes/instance/instance-clients.ts';
 import { makePerson } from '../../fakes/instance/instance-people.ts';
@@ -324,7 +325,8 @@ it('rolls both members back under load, live and by a restart, with their state 
     expect(await renewedLines(member)).toEqual(renewedKeys.toSorted());
     expect((await refusal(sign(member, 'billing'))).reason).toBe('RATE_LIMITED');
     for (const cli of [oldCli, newCli]) {
-      expect(await succeeds(member, 'audit verify', cli)).toMatch(/result: +valid/);
+      const pin = pinOf(await succeeds(member, 'audit verifier-key', cli));
+      expect(await succeeds(member, `audit verify ${pin}`, cli)).toMatch(/result: +valid/);
     }
   }
 });

@@ -7,6 +7,7 @@ import { appendFileSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, beforeAll, expect, it } from 'vitest';
 import { type ClusterBroker, startCluster } from '../../fakes/cluster/cluster.ts';
+import { pinOf } from '../../fakes/commands/pinned-key.ts';
 import { typeIn } from '../../fakes/commands/terminal.ts';
 import { MAIN } from '../../fakes/instance/instance.ts';
 import { PAYMENTS, refusal } from '../../fakes/instance/instance-clients.ts';
@@ -126,5 +127,5 @@ it('a trail with approvals, denials and a failover verifies with either release,
   await restart(a, MAIN);
   await signAndBeRefused(a);
   expect(await trailSince(upgraded)).toMatchObject({ code: 0 });
-  await run(a, 'audit verify', 'auditor');
+  await run(a, `audit verify ${pinOf(await run(a, 'audit verifier-key'))}`, 'auditor');
 });

@@ -9,6 +9,7 @@ import { join } from 'node:path';
 import { afterAll, beforeAll, expect, onTestFinished, test, vi } from 'vitest';
 import { AGENT } from '../../fakes/agent/agent.ts';
 import { type ClusterBroker, type RunningCluster, startCluster } from '../../fakes/cluster/cluster.ts';
+import { pinOf } from '../../fakes/commands/pinned-key.ts';
 import { attestationOf, FakeIssuer } from '../../fakes/identity/issuers.ts';
 import { MAIN } from '../../fakes/instance/instance.ts';
 import { entries, readProfile, refusal } from '../../fakes/instance/instance-clients.ts';
@@ -219,7 +220,7 @@ test('a job waiting for approval survives credential expiry and failover, and ca
   await retried.sign(input());
   expect(await stateOf(jobs[2].id)).toBe('used');
   expect(await client.withdrawOpenedApprovals()).toEqual([]);
-  expect(await b.type(`audit verify --control 127.0.0.1:${b.instance.controlPort}`, 'auditor')).toMatchObject(
-    { code: 0 },
-  );
+  const audit = (line: string) =>
+    b.type(`audit ${line} --control 127.0.0.1:${b.instance.controlPort}`, 'auditor');
+  expect(await audit(`verify ${pinOf((await audit('verifier-key')).out)}`)).toMatchObject({ code: 0 });
 });

@@ -265,6 +265,19 @@ describe('audit', () => {
     }
   });
 
+  const pinned = () => ['audit', 'verify', '--verifier-key', log.verifierKey];
+
+  it('`audit verify` does not pass a log whose key only the broker vouches for', async () => {
+    const { code, out, err } = await shell.run(['audit', 'verify']);
+    expect([code, err]).toEqual([5, expect.stringContaining('--verifier-key @log.vkey')]);
+    expect(out).toContain('signature verified, with the key that the broker itself reports');
+    expect(out).toMatch(/^result: +INCOMPLETE$/m);
+    expect(JSON.parse((await shell.run(['audit', 'verify', '--json'])).out)).toMatchObject({
+      verdict: 'incomplete',
+      isSound: false,
+    });
+  });
+
   it('verify checks the log against externally stored checkpoints', async () => {
     writeFileSync(shell.path('kept'), log.checkpoint);
     const copy = ['audit', 'verify', '--directory', writeLog('kept-log'), '--verifier-key', log.verifierKey];
@@ -272,7 +285,7 @@ describe('audit', () => {
     expect(sound).toMatchObject({ code: 0, err: '' });
     expect(sound.out).toMatch(/^extends: +kept, over 2 entries$/m);
     expect(sound.out).toMatch(/^extends: +\.\/kept, over 2 entries$/m);
-    expect((await shell.run(['audit', 'verify', '--checkpoint', 'kept'])).code).toBe(0);
+    expect((await shell.run([...pinned(), '--checkpoint', 'kept'])).code).toBe(0);
     const text = formatTreeHead({ origin: 'example.org/log', treeSize: 3, rootHash: leafHash(Buffer.of(1)) });
     writeFileSync(
       shell.path('later'),
@@ -292,9 +305,9 @@ describe('audit', () => {
   });
 
   it('`audit verify` verifies a log either online through the broker or offline from a directory', async () => {
-    const online = await shell.run(['audit', 'verify']);
+    const online = await shell.run(pinned());
     expect(online).toMatchObject({ code: 0, err: '' });
-    expect(online.out).toContain('signature verified, with the key that the broker itself reports');
+    expect(online.out).toMatch(/^result: +valid$/m);
     expect(online.out).toContain('no witness cosigned this log');
     writeFileSync(shell.path('log.vkey'), `${log.verifierKey}\n`);
     const offline = await shell.run([

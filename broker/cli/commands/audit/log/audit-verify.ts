@@ -61,7 +61,7 @@ const OPTIONS = {
   ...ATTESTATION_TRUST,
   ...EXPECTATIONS,
   ...verifierKeyOptions(
-    'verifier key of the log, or @FILE; key lists are followed from it; required without a broker',
+    'verifier key of the log, or @FILE; key lists are followed from it; required for exit code 0',
   ),
   ...WITNESS_POLICY,
   ...ORIGINS_KEY,
@@ -77,11 +77,11 @@ export function addAuditVerify(audit: Command, context: CliContext): void {
   commandsOf(audit, context)('verify', {
     summary: 'verify the whole log or an audit bundle',
     description:
-      "Verify the whole audit log: recompute the tiles from the entries, check the signed checkpoint, and check that no subject's entries are missing. With --directory no broker is needed, and the log may grow during the check. Exit code 4 if the log is invalid, 5 if it is valid but incomplete, such as a partial copy.",
+      "Verify the whole audit log: recompute the tiles from the entries, check the signed checkpoint, and check that no subject's entries are missing. With --directory no broker is needed, and the log may grow during the check. Exit code 4 if the log is invalid, 5 if it is valid but incomplete, such as a partial copy, or if only the broker vouches for its key.",
     arguments: { '[bundle]': 'verify this audit bundle offline instead, and report the limits of its proof' },
     options: OPTIONS,
     examples: [
-      'lastmile audit verify',
+      'lastmile audit verify --verifier-key @log.vkey',
       'lastmile audit verify payments.bundle --verifier-key @log.vkey',
       'lastmile audit verify --dossier dossier.html --verifier-key @log.vkey',
       'lastmile audit verify --dossier dossier.html --verifier-key @log.vkey --attestation-root vendor-root.pem',
@@ -132,10 +132,11 @@ function checkOptions(bundle: string | undefined, flags: Flags, asGiven: Command
 }
 
 function answerOf(verification: Verification): Answer {
-  const { report, isKeyFromBroker } = verification;
+  const { isKeyFromBroker } = verification;
+  const report = isKeyFromBroker ? unproven(verification.report) : verification.report;
   return {
     json: { ...report, isKeyFromBroker },
-    text: () => reportText(verification),
+    text: () => reportText(report, isKeyFromBroker),
     omissions: [
       ...Object.entries(report.leftOut).map(([kind, count]) => ({
         what: `more findings of the kind ${kind}`,
@@ -147,7 +148,12 @@ function answerOf(verification: Verification): Answer {
   };
 }
 
-function requireValidLog({ report, missingFileHint }: Verification): void {
+/** Whoever forges a whole log also reports the key that verifies it. */
+function unproven(report: LogReport): LogReport {
+  return report.verdict === 'sound' ? { ...report, verdict: 'incomplete', isSound: false } : report;
+}
+
+function requireValidLog({ report, isKeyFromBroker, missingFileHint }: Verification): void {
   if (report.verdict === 'changed') {
     throw new CliError(EXIT.unverified, 'audit log verification failed', {
       advice: 'preserve all files, and call the security team',
@@ -158,6 +164,12 @@ function requireValidLog({ report, missingFileHint }: Verification): void {
       advice: report.findings.some(({ kind }) => kind === 'unreadable-file')
         ? UNREADABLE_HINT
         : missingFileHint,
+    });
+  }
+  if (isKeyFromBroker) {
+    const message = 'the log matches the key that the broker itself reports, as a forged log would too';
+    throw new CliError(EXIT.incomplete, message, {
+      advice: `give the key that you kept, as in --verifier-key @log.vkey; if you have none yet, save it with ${lastmile`audit verifier-key --out log.vkey`}`,
     });
   }
 }
@@ -253,7 +265,7 @@ function commitmentsText({ count, newest }: LogReport['commitments']): string {
   return `${count} verified, the last at entry ${newest.leaf}`;
 }
 
-function reportText({ report, isKeyFromBroker }: Verification): string {
+function reportText(report: LogReport, isKeyFromBroker: boolean): string {
   const signature = report.isSignatureVerified
     ? `verified${isKeyFromBroker ? ', with the key that the broker itself reports' : ''}`
     : 'not verified';
