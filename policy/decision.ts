@@ -289,6 +289,7 @@ export interface RetirePolicy {
 
 export interface KeyPolicy {
   readonly id: string;
+  readonly keys?: readonly Pattern[];
   readonly publication: Publication | undefined;
   readonly rotation: RotationPolicy;
   readonly retire?: RetirePolicy | undefined;

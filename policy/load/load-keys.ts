@@ -8,6 +8,7 @@ import { isPoolKeyName } from '../names/pool-key-name.ts';
 import { loadPatterns } from '../rule/load-patterns.ts';
 import { type Pattern, parseKeyPattern, parseSpiffeIdPattern, patternsOverlap } from '../rule/pattern.ts';
 import { PatternIndex } from '../rule/pattern-index.ts';
+import { withoutAutomaticRotation } from '../rule/wallet-keys.ts';
 import { isDefinitelyOpen, MAX_CLOCK_UNCERTAINTY_MS, opensAgain, type Window } from '../rule/windows.ts';
 import type { KeyTermsDocument } from '../schema/key-schema.ts';
 import type { Report } from '../source/report.ts';
@@ -226,13 +227,9 @@ export function termsByKey(all: readonly LoadedKeyTerms[]): PolicySet['keyTerms'
     if (!isKeyName(key) || isReservedKeyName(key)) return undefined;
     const [only = -1] = index.find(key.split('/'));
     const found = terms[only];
+    // A pool key's claimant has published its public key, and rolls over by claiming another key.
     return found !== undefined && isPoolKeyName(key) ? withoutAutomaticRotation(found) : found;
   };
-}
-
-/** A pool key's claimant has published its public key, and rolls over by claiming another key. */
-function withoutAutomaticRotation(terms: KeyPolicy): KeyPolicy {
-  return { ...terms, rotation: { ...terms.rotation, everyMs: undefined, afterUses: undefined } };
 }
 
 function withWindows({ windows, ...terms }: LoadedKeyTerms): KeyPolicy {

@@ -1,8 +1,8 @@
 /** Finds the keys that are past the policy's rotation limits, and the rotations that are blocked or paused. */
 
-import { termsByKey } from '../../../policy/load/load-keys.ts';
 import { formatDuration } from '../../../policy/names/duration.ts';
 import { operationsReturning } from '../../../policy/operations.ts';
+import { rotationTerms } from '../../../policy/rule/wallet-keys.ts';
 import { CATALOG_RECORD } from '../../audit/entry/entry-details.ts';
 import { History } from '../../audit/history/history.ts';
 import { type Gap, unreadGap } from '../../audit/history/verdict.ts';
@@ -12,7 +12,7 @@ import type { ControlClient } from '../../client/control-client.ts';
 import { RELEASED } from '../../incident/impact/log-snapshot.ts';
 import { currentVersion } from '../../keys/current-version.ts';
 import { formatTime } from '../document/format.ts';
-import { activePolicy } from '../query/active-policy.ts';
+import { activeModel } from '../query/active-policy.ts';
 import { isDenial } from '../shared/denied-request.ts';
 import { changesOf, type Logs, unlessDenied } from './log-records.ts';
 import { isRotationOnTime, stallOf } from './rotation-on-time.ts';
@@ -53,7 +53,10 @@ export async function overdueRotations(
     .audit('GetAccess', {})
     .catch(unlessDenied(gaps, 'Audit.GetAccess', 'overdue rotations'));
   if (access === undefined) return { keys: null, stalled };
-  const terms = termsByKey(activePolicy(access).loaded.keys);
+  const { policy } = activeModel(access).permissions;
+  const signing = access.abilities.filter(({ operation }) => operation === 'sign');
+  const settings = new Map(signing.map((ability) => [ability.key, ability]));
+  const terms = (key: string) => rotationTerms(policy, key, settings.get(key));
   const limited = [...new Set(access.abilities.map(({ key }) => key))].filter((key) => {
     const { everyMs, afterUses } = terms(key)?.rotation ?? {};
     return (everyMs ?? afterUses) !== undefined;

@@ -120,6 +120,37 @@ it('delays activating a new key version until cached copies of the JWKS expire, 
   expect(broker.inUse(KEY)).toBe(2);
 });
 
+describe('a secp256k1 key', () => {
+  const WALLET = 'app/wallet';
+  const DAY = 24 * HOUR;
+  const schedule = (keys: string, more = '') =>
+    broker.policyIs(
+      `keys: [{ id: k, keys: [${keys}], rotation: { every: 2d, overlap: 1s, keep: 1s } }]${more}`,
+    );
+  beforeEach(() => broker.keys.create(WALLET, 'ES256K'));
+
+  it('is not rotated by a schedule that matches it by a wildcard', async () => {
+    schedule('"app/*"');
+    await broker.pass(2 * DAY + HOUR);
+    expect([broker.states(KEY), broker.states(WALLET)]).toEqual([['deactivated', 'active'], ['active']]);
+    expect(broker.rotating.rotations.scheduleOf(WALLET)).toMatchObject({ every: '', dueAt: '' });
+  });
+
+  it('is rotated by a schedule that names it, and its old version stays active after `keep`', async () => {
+    schedule(WALLET);
+    await broker.pass(2 * DAY + HOUR);
+    expect([broker.states(WALLET), broker.rotating.rotations.list()]).toEqual([['active', 'active'], []]);
+  });
+
+  it('rotates like any other key if it signs only JWTs', async () => {
+    const rule = `{ id: jwt, workloads: ["${API}"], keys: [${WALLET}], operations: [sign-jwt] }`;
+    schedule('"app/*"', `\nrules: [${rule}]`);
+    broker.used(WALLET, { operation: 'sign-jwt', inputs: { expires: Date.now() + HOUR } });
+    await broker.pass(2 * DAY + HOUR);
+    expect(broker.states(WALLET)).toEqual(['deactivated', 'active']);
+  });
+});
+
 describe('policy-triggered rotation', () => {
   it('rotates once on reaching `afterUses`, not counting decryptions', async () => {
     terms('rotation: { afterUses: 2, overlap: 1s }');

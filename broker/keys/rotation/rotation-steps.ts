@@ -1,6 +1,7 @@
 /** Implements the key rotation steps: prepare, activate and deactivate. `Rotations` schedules and stores them. */
 
 import type { KeyPolicy } from '../../../policy/decision.ts';
+import { WALLET_ALGORITHM } from '../../../policy/rule/wallet-keys.ts';
 import { auditedBrokerChange } from '../../audit/entry/audited-change.ts';
 import type { AuditLog, EntryValue } from '../../audit/entry/entry.ts';
 import type { VersionUse, VersionUses } from '../../audit/entry/version-use.ts';
@@ -26,7 +27,7 @@ import { waitForConsumers } from './consumer-wait.ts';
 import { AUTOMATIC, type RotationRequest } from './plan-rotation.ts';
 import { awaitedConfirmation, waitForSigners, withWaitLimit } from './rollout-wait.ts';
 import { dueAt, replacedBy, type Step, unsuitableBlocker } from './rotation-state.ts';
-import { outputOfVersion } from './version-output.ts';
+import { outputOfVersion, type VersionOutput } from './version-output.ts';
 
 export interface RotationStepOptions {
   readonly catalog: Pick<KeyCatalog, 'find' | 'versions' | 'names' | 'follow' | 'logKey'>;
@@ -138,8 +139,7 @@ export const ROTATION_STEPS: Record<
     let first: TimedWait | undefined;
     for (const earlier of replacedBy(row.version, catalog.versions(row.key))) {
       const made = outputOfVersion(earlier, uses);
-      // Its output has an unknown lifetime, so an operator must deactivate it.
-      if (row.keepMs === undefined && !made.isAllExpiring) continue;
+      if (isLeftToOperator(row, earlier, made)) continue;
       // A CA version ignores `keep`: after deactivation, renewalInfo tells all certificate holders to renew at once.
       const signsCrls = uses.some((use) => use.version === earlier.version && use.operation === 'sign-crl');
       const isDue = (row.keepMs !== undefined && !signsCrls) || made.expiresAt <= clock.earliestNow();
@@ -160,6 +160,13 @@ export const ROTATION_STEPS: Record<
     return first ?? 'over';
   },
 };
+
+/** True if only an operator may deactivate the version, because its output has an unknown lifetime. */
+function isLeftToOperator({ keepMs }: RotationRow, earlier: KeyVersion, made: VersionOutput): boolean {
+  if (made.isAllExpiring) return false;
+  // `keep` does not apply to a wallet: its address may hold or receive funds, which a deactivated version cannot move.
+  return keepMs === undefined || earlier.algorithms.includes(WALLET_ALGORITHM);
+}
 
 /**
  * A rotation can outlive its next version: after a restore, or if the replacement of a compromised version needed an

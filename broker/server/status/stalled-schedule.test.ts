@@ -22,6 +22,7 @@ interface Situation {
   readonly keys?: number;
   readonly heldUntil?: number;
   readonly unknown?: object[];
+  readonly algorithm?: string;
   readonly windows?: object;
   readonly rotation?: object;
   readonly destruction?: object;
@@ -29,6 +30,7 @@ interface Situation {
 
 /** Every key rotates after 30 days. */
 function sourcesOf({
+  algorithm = 'ES256',
   ageDays = 1,
   keys = 1,
   heldUntil = 0,
@@ -42,7 +44,7 @@ function sourcesOf({
     catalog: {
       versions: () => [{ version: 1 }],
       names: () => Array.from({ length: keys }, (_, i) => `app/${i}`),
-      find: () => ({ createdAt: new Date(NOW - ageDays * DAY).toISOString() }),
+      find: () => ({ algorithms: [algorithm], createdAt: new Date(NOW - ageDays * DAY).toISOString() }),
     },
     rotations: {
       of: () => rotation && { ...step, ...rotation },
@@ -52,12 +54,22 @@ function sourcesOf({
       list: () =>
         destruction ? [{ key: 'app/0', version: 1, done: [], isCancellable: true, ...destruction }] : [],
     },
-    policy: { current: { keyTerms: () => ({ rotation: { everyMs: 30 * DAY, windows } }) } },
+    policy: {
+      current: {
+        takesRawSigning: () => true,
+        keyTerms: () => ({ rotation: { everyMs: 30 * DAY, windows } }),
+      },
+    },
     enforcement: { clock: { now: () => NOW, uncertaintyMs: () => 0 } },
   } as unknown as Parameters<typeof stalledScheduleAlarms>[0];
 }
 
 const alarms = (situation: Situation) => stalledScheduleAlarms(sourcesOf(situation));
+
+it('expects no rotation of a wallet key that only a wildcard schedules', () => {
+  expect(alarms({ ageDays: 40 })).toHaveLength(1);
+  expect(alarms({ ageDays: 40, algorithm: 'ES256K' })).toEqual([]);
+});
 
 it.each<[string, Situation]>([
   ['a key that has just become due', { ageDays: 30 }],

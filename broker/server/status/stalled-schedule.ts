@@ -1,6 +1,7 @@
 /** Finds the scheduled rotations and destructions that are overdue, held or dated in the future. */
 
-import type { KeyPolicy } from '../../../policy/decision.ts';
+import type { PolicySet } from '../../../policy/decision.ts';
+import { rotationTerms } from '../../../policy/rule/wallet-keys.ts';
 import { lastmileLine } from '../../base/command-hint.ts';
 import type { Alarm } from '../../common/alarms/alarm.ts';
 import { isFutureDated } from '../../common/schedule-clock.ts';
@@ -25,7 +26,7 @@ interface ScheduleSources {
   readonly unknownVersions: Pick<UnknownVersions, 'known'>;
   readonly rotations: Pick<Rotations, 'of' | 'scheduleOf'>;
   readonly destructions: Pick<Destructions, 'list'>;
-  readonly policy: { readonly current: { keyTerms(key: string): KeyPolicy | undefined } };
+  readonly policy: { readonly current: Pick<PolicySet, 'keyTerms' | 'takesRawSigning'> };
   readonly enforcement: { readonly clock: { now(): number; uncertaintyMs(): number } };
 }
 
@@ -99,8 +100,8 @@ function stalledStep(
 
 function stalledStart(key: string, sources: ScheduleSources): StalledTask | undefined {
   const { clock } = sources.enforcement;
-  const { everyMs, windows } = sources.policy.current.keyTerms(key)?.rotation ?? {};
   const inUse = sources.catalog.find(key, 0);
+  const { everyMs, windows } = rotationTerms(sources.policy.current, key, inUse)?.rotation ?? {};
   if (everyMs === undefined || inUse === undefined) return undefined;
   const rotation = sources.rotations.of(key);
   const isProceeding = rotation?.isPaused === false && rotation.problem === '';

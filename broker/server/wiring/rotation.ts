@@ -1,5 +1,6 @@
 /** Connects rotations and bulk plans to each other and to the state, the policy and notifications. */
 
+import { isWalletKey, rotationTerms } from '../../../policy/rule/wallet-keys.ts';
 import type { Notification } from '../../api/egress/notification.ts';
 import { isInService } from '../../keys/key-state.ts';
 import { type LogKeyOptions, logKeySteps } from '../../keys/log-key/log-key-rotation.ts';
@@ -71,7 +72,7 @@ export async function openRotationComponents({
   const common = {
     ...needs,
     restoredAt: restore && Date.parse(restore.at),
-    terms: (key: string) => policy.current.keyTerms(key),
+    terms: (key: string) => rotationTerms(policy.current, key, needs.catalog.find(key, 0)),
   };
   const plans: RotationPlans = await RotationPlans.open({
     ...common,
@@ -85,6 +86,7 @@ export async function openRotationComponents({
         { id: version.id, publicKeys: [] },
         distinctPublicKeys(version),
       ) !== undefined,
+    isWallet: (version) => isWalletKey(policy.current, version.name, version),
     onLate: ({ id, deadline }) =>
       enqueueNotification('rotation.late', { plan: id, deadline: new Date(deadline).toISOString() }),
   });

@@ -157,6 +157,10 @@ function outlookOf(
   known: ForecastSources,
 ): KeyForecast {
   const { name: key } = version;
+  if (known.isWallet(version)) {
+    const why = `a secp256k1 key, whose rotation changes a wallet's address: ${lastmile`keys rotate KEY --reason '…'`}`;
+    return { version, outlook: 'left-out', why };
+  }
   const now = known.clock.now();
   let request: ReturnType<typeof requestFor>;
   let rotation: RotationRow;

@@ -47,6 +47,16 @@ const saying = (state: string, why: string, ...versions: string[]) => ({
 });
 
 describe('key selectors for bulk rotation', () => {
+  it('leaves out a secp256k1 key, which may be a wallet', async () => {
+    await broker.keys.create('app/wallet', 'ES256K');
+    expect((await evaluate('token=two')).groups.at(-1)).toMatchObject(
+      saying('left-out', "wallet's address", 'app/wallet@1'),
+    );
+    await start('token=two');
+    await broker.pass(MINUTE);
+    expect([inUse(), broker.inUse('app/wallet')]).toEqual([[2, 2, 2], 1]);
+  });
+
   it('lists a key as unknown to `used-on:` if another log may have its uses', async () => {
     broker.used('app/b');
     const last = vi.spyOn(RestoreRows.prototype, 'last').mockReturnValue({ at: '2031-01-01T00:00:00Z' });

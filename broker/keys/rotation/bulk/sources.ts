@@ -27,6 +27,7 @@ export interface PlanSources {
   readonly terms: (key: string) => KeyPolicy | undefined;
   /** True if a certificate profile issues with this version. */
   readonly isIssuer: (version: KeyVersion) => boolean;
+  readonly isWallet: (version: KeyVersion) => boolean;
   readonly reader: Pick<LogReader, 'queryPage' | 'versionUses'>;
   readonly clock: { readonly now: () => number };
 }
