@@ -27,6 +27,7 @@ import { checkGuessLimits } from './check-guess-limits.ts';
 import { checkMissedRequests } from './check-missed-requests.ts';
 import { checkMisspeltKeys } from './check-misspelt-keys.ts';
 import { checkOverlaps } from './check-overlaps.ts';
+import { checkPublishedKeys } from './check-published-keys.ts';
 import { checkRunClaims } from './check-run-claims.ts';
 import { checkTimes } from './check-times.ts';
 import { RuleCompactor } from './compact-rules.ts';
@@ -209,6 +210,7 @@ export function loadWithFindings(composed: ComposedPolicy, options: PolicyOption
     if (options.peoplePrefix !== undefined) checkPeople(document, options.peoplePrefix, report);
     checkAlternatives(document.rules, rules, tenantOf, report);
     checkGuessLimits(keys, rules, report);
+    checkPublishedKeys(keys, rules, report);
     checkRunClaims(rules, approvers, options.evidenceSources, report);
   }
   if (report.issues.length > 0) return refusedPolicy(withLikelyCauses(report.issues, composed.nearMisses));
