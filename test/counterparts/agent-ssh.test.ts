@@ -123,6 +123,13 @@ counterpart('OpenSSH and git through the agent', NEEDS, () => {
     expect(await shell(`! ssh ${SERVER} true`)).toContain('Permission denied');
   });
 
+  it('a server cannot use the keys of a forwarded agent', async () => {
+    await shell('ssh-add -L | grep billing/rotated@2 > deploy.pub');
+    const printed = await shell(`ssh -A ${SERVER} 'test -S "$SSH_AUTH_SOCK" && ! ssh-add -l'`);
+    expect(printed).not.toContain('billing/');
+    expect(agent.log()).toContain('refused a forwarded request');
+  });
+
   it('sshd serves a host key through the agent, across a rollback and a rotation', async () => {
     const folder = join(cwd, 'host-keys');
     mkdirSync(folder);

@@ -126,7 +126,7 @@ test('offers a rotated SSH key only after `keys confirm`, and follows its rollba
   expect([await ssh.list(), await ssh.signs(2)]).toEqual(['2,1', true]);
 });
 
-test('a key rotation waits until an SSH agent that used the key signs again; only listing keys does not count as use', async () => {
+test('the rotation of a key that has signed for SSH waits for an operator; only listing keys does not count as use', async () => {
   const ssh = await startSsh('r/plain');
   await ssh.list();
   expect(await knownVersions('r/plain')).toBeNull();
@@ -135,6 +135,9 @@ test('a key rotation waits until an SSH agent that used the key signs again; onl
   await waits('r/plain');
   expect([await ssh.list(), await knownVersions('r/plain')]).toEqual(['1', ['1']]);
   expect(await ssh.signsWithFirst()).toBe(true);
+  expect([await ssh.list(), await knownVersions('r/plain')]).toEqual(['1', ['1']]);
+  await waits('r/plain', 'keys activate');
+  await change('activate r/plain@2');
   await expect.poll(ssh.list).toBe('2,1');
 });
 

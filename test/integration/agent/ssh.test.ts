@@ -103,6 +103,23 @@ it.each([
   expect((await agent.ask(LIST))![0]).toBe(12);
 });
 
+it('neither lists nor signs on a connection that ssh forwards to a server', async () => {
+  using agent = await start();
+  const fields = sshStrings('session-bind@openssh.com', 'host key', 'session', 'signature');
+  const bind = (isForwarding: number) =>
+    agent.ask(Buffer.concat([Buffer.of(27), fields, Buffer.of(isForwarding)]));
+  await bind(0);
+  expect((await agent.ask(LIST))![0]).toBe(12);
+  await bind(1);
+  await bind(0);
+  expect([await agent.ask(LIST), await agent.ask(signRequest(current.blob, 'data'))]).toEqual([
+    FAILURE,
+    FAILURE,
+  ]);
+  expect(agent.signed).toEqual([]);
+  expect(agent.log.at(-1)).toContain('ssh -J');
+});
+
 it('declines the session-bind@openssh.com extension without logging it', async () => {
   using agent = await start();
   expect(await agent.ask(Buffer.concat([Buffer.of(27), sshString('session-bind@openssh.com')]))).toEqual(

@@ -4,7 +4,7 @@ import { usesRsaKey } from '../../../base/algorithms.ts';
 import { SSH_ALGORITHMS, sshKeyBlob, sshSignatureBlob } from '../../../proto/ssh-format.ts';
 import type { WatchedKey, WatchedVersion } from '../../client.ts';
 import type { Agent } from '../core/agent.ts';
-import { acknowledgeNext, isShown } from '../core/key-lookup.ts';
+import { isShown } from '../core/key-lookup.ts';
 import { certifiedIdentities } from './certificates.ts';
 import { describeData, type SignRequest, SshRequestError } from './messages.ts';
 
@@ -20,7 +20,6 @@ export interface SshIdentity {
   readonly version: number;
   readonly algorithms: readonly string[];
   readonly blob: Buffer;
-  readonly watched: WatchedKey;
 }
 
 /** Every version that can sign, the default first, so that a rotation does not lock the workload out of its servers. */
@@ -59,7 +58,7 @@ export async function listIdentities(agent: Agent, signal: AbortSignal): Promise
       const algorithms = all.filter((algorithm) => SSH_ALGORITHMS.has(algorithm));
       if (algorithms.length === 0) return [];
       const blob = jwks.length === 1 ? sshKeyBlob(jwks[0]!) : undefined;
-      if (blob !== undefined) return [{ key, version, algorithms, blob, watched }];
+      if (blob !== undefined) return [{ key, version, algorithms, blob }];
       agent.log(
         `ssh: ${key}@${version} is left out, because each token has its own key pair: create SSH keys on a single token`,
       );
@@ -80,7 +79,10 @@ function algorithmFor({ key, algorithms }: SshIdentity, flags: number): string {
   );
 }
 
-/** @returns the signature blob @throws SshRequestError, LastmileError */
+/**
+ * Pins the version, which holds the key's rotation: the agent cannot tell whether the servers have the next version.
+ * @returns the signature blob @throws SshRequestError, LastmileError
+ */
 export async function signAs(
   agent: Agent,
   identity: SshIdentity,
@@ -94,6 +96,5 @@ export async function signAs(
     (client, options) => client.sign({ key, version, algorithm, message: data }, options),
     { signal, context: { artefact: describeData(data) } },
   );
-  await acknowledgeNext(agent.client, identity.watched, { signal });
   return sshSignatureBlob(SSH_ALGORITHMS.get(algorithm)!, signature);
 }

@@ -36,11 +36,13 @@ export class Reader {
 }
 
 /** @param message a frame without its length @throws SshRequestError */
-export function parseRequest(message: Buffer): SignRequest | { readonly type: 'list' | 'bind' } {
+export function parseRequest(message: Buffer): SignRequest | { readonly type: 'list' | 'bind' | 'forward' } {
   const reader = new Reader(message);
   const type = reader.take(1)[0];
-  if (type === EXTENSION && reader.string().toString() === 'session-bind@openssh.com')
-    return { type: 'bind' };
+  if (type === EXTENSION && reader.string().toString() === 'session-bind@openssh.com') {
+    // The last field is `is_forwarding` (OpenSSH's PROTOCOL.agent).
+    return { type: reader.rest.at(-1) ? 'forward' : 'bind' };
+  }
   if (type !== REQUEST_IDENTITIES && type !== SIGN_REQUEST)
     throw new SshRequestError(`request type ${type} is not supported: this agent only lists keys and signs`);
   const request =

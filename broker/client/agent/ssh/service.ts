@@ -81,9 +81,14 @@ async function converse(agent: Agent, socket: Socket): Promise<void> {
 function responder(agent: Agent, signal: AbortSignal): (message: Buffer) => Promise<Buffer> {
   // This only maps public keys to versions. The broker still decides on each signature.
   let identities: readonly SshIdentity[] = [];
+  // `ssh` reports forwarding before it relays the server's first byte. The server could sign any data with every key.
+  let isForwarded = false;
   return async (message) => {
     try {
       const request = parseRequest(message);
+      isForwarded ||= request.type === 'forward';
+      if (isForwarded)
+        throw new SshRequestError('refused a forwarded request: use `ssh -J` instead of `ssh -A`');
       if (request.type === 'sign') {
         const isAsked = ({ blob }: SshIdentity): boolean => blob.equals(request.blob);
         if (!identities.some(isAsked)) identities = await listIdentities(agent, signal);
