@@ -46,6 +46,16 @@ test('the service configuration retries transient errors', async () => {
   expect(await signAfter(...failures)).toEqual({ outcome: { ok: BYTES }, attempts: 3 });
 });
 
+test('the service configuration does not retry a request that has spent a guess', async () => {
+  const lost = (metadata = {}) =>
+    new Failure('TOKEN_UNREACHABLE', 'away', { performed: 'unknown', metadata });
+  expect(await signAfter(lost())).toMatchObject({ attempts: 2 });
+  expect(await signAfter(lost({ attempts_left: '9' }))).toMatchObject({
+    outcome: { error: { code: 14 } },
+    attempts: 1,
+  });
+});
+
 test('the service configuration does not retry a denial', async () => {
   expect(await signAfter(new Failure('POLICY_DENIED', 'no'))).toMatchObject({
     outcome: { error: { code: 7 } },

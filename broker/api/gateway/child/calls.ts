@@ -24,6 +24,7 @@ import { type IncomingStreams, PREFIX_BYTES } from './incoming-streams.ts';
 import type { Connection, Listener } from './listener.ts';
 import {
   type CallFailure,
+  countsGuesses,
   DEADLINE,
   DRAINING,
   failure,
@@ -230,7 +231,9 @@ export class Calls implements CallHost {
     const retryAfterMs = isReferred
       ? this.#lifetimes.retireSoon(connection) + Math.round(GOAWAY_ARRIVAL_MS * (1 + Math.random()))
       : payload.readInt32BE(1);
-    if (retryAfterMs >= 0) {
+    if (countsGuesses(statusBytes)) {
+      setRetryPushback(why, undefined);
+    } else if (retryAfterMs >= 0) {
       // Disable a retry past the deadline. A client would wait anyway and report only a timeout.
       const isInTime = performance.now() + retryAfterMs < waiting.deadline;
       setRetryPushback(why, isInTime ? retryAfterMs : undefined);

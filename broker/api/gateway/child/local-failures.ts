@@ -87,6 +87,14 @@ export function refersElsewhere(statusBytes: Buffer): boolean {
   return statusBytes.includes(REFERRAL);
 }
 
+/** The key of an ErrorInfo's metadata entry. */
+const ATTEMPTS_LEFT = protobuf.Writer.create().uint32(10).string('attempts_left').finish();
+
+/** True if the ErrorInfo of an encoded google.rpc.Status counts guesses, of which a retry would spend another. */
+export function countsGuesses(statusBytes: Buffer): boolean {
+  return statusBytes.includes(ATTEMPTS_LEFT);
+}
+
 /** Appends an entry to a google.rpc.ErrorInfo's metadata, which is field 3. */
 function withEntry(info: protobuf.Writer, key: string, value: string): protobuf.Writer {
   return info.uint32(26).fork().uint32(10).string(key).uint32(18).string(value).ldelim();

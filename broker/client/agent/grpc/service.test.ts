@@ -13,7 +13,7 @@ import { LastmileError } from '../../client.ts';
 import { fromStatus } from '../../transport/errors.ts';
 import { AgentClient } from '../core/agent.ts';
 import { GRPC } from './service.ts';
-import { rpcStatus } from './status.ts';
+import { callStatus, rpcStatus } from './status.ts';
 
 const SIGN = '/lastmile.v1.KeyUse/Sign';
 const REQUEST = { key: 'a/b', algorithm: 'ES256', message: Buffer.from('m') };
@@ -121,6 +121,14 @@ test.each(['POLICY_DENIED', 'A_NEWER_REASON'])(
     expect(agent.log).toHaveLength(1);
   },
 );
+
+test('tells a stock client not to retry a decryption that has spent a guess', () => {
+  const pushbackOf = (metadata: Record<string, string>) =>
+    callStatus(
+      new LastmileError('TOKEN_UNREACHABLE', 'away', { code: 'UNAVAILABLE', performed: 'unknown', metadata }),
+    ).metadata.get('grpc-retry-pushback-ms');
+  expect([pushbackOf({ attempts_left: '9' }), pushbackOf({})]).toEqual([['-1'], []]);
+});
 
 test('suggests a retry only if the key was not used', () => {
   const detailsOf = (performed: 'no' | 'unknown') =>

@@ -38,5 +38,9 @@ export function callStatus(error: unknown): StatusObject {
   const rpc = rpcStatus(error);
   const metadata = new Metadata();
   metadata.set('grpc-status-details-bin', codec('google.rpc.Status').encode(rpc));
+  // A stock client's retry would spend another guess.
+  if (error instanceof LastmileError && 'attempts_left' in error.metadata) {
+    metadata.set('grpc-retry-pushback-ms', '-1');
+  }
   return { code: rpc.code, details: rpc.message, metadata };
 }

@@ -28,6 +28,8 @@ export function failure(
   const errors = [describeError(error)];
   if (!(error instanceof LastmileError)) return [error instanceof Refusal ? error.status : 500, { errors }];
   const { reason, code, performed, metadata } = error;
-  const status = reason === 'APPROVAL_REQUIRED' ? 403 : (STATUS_OF[code] ?? 500);
+  let status = reason === 'APPROVAL_REQUIRED' ? 403 : (STATUS_OF[code] ?? 500);
+  // Vault's clients retry 429 and 5xx, which would spend another guess.
+  if (performed !== 'no' && 'attempts_left' in metadata) status = 400;
   return [status, { errors, reason, performed, metadata }];
 }

@@ -416,6 +416,13 @@ describe('bad input', () => {
     },
   );
 
+  it('answers a failure that has spent a guess with a status that no client retries', async () => {
+    const { send, used } = await start();
+    const details = { code: 'UNAVAILABLE', performed: 'unknown', metadata: { attempts_left: '9' } } as const;
+    used.mockRejectedValueOnce(new LastmileError('TOKEN_UNREACHABLE', 'away', details));
+    expect(await send('hmac/k', { input })).toMatchObject({ status: 400, reason: 'TOKEN_UNREACHABLE' });
+  });
+
   it.each([['a/b=c'], ['name'], ['a=b', 'a=c']])(
     'refuses to start with a malformed or duplicate --alias (%s)',
     async (...aliases) => {
