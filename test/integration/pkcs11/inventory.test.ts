@@ -88,8 +88,13 @@ it('writes a CBOM whose references all resolve', async () => {
 it('`inventory --adopt` needs confirmation, leaves the HSM key unchanged, and can be repeated and undone', async () => {
   const flags = async () => (await inventory()).objects.map((one) => [one.ckaId, one.label, one.flags]);
   const sign = 'lastmile sign legacy/Code-Signing message --as payments';
+  await shell('lastmile keys create moved/own --purpose sign --algorithm ES256');
   const before = await flags();
   expect((await adoption.run('lastmile inventory --adopt --prefix legacy')).code).toBe(2);
+  expect(await adoption.run('lastmile inventory --adopt --prefix moved --yes')).toMatchObject({
+    code: 1,
+    printed: expect.stringContaining('would let its workloads use moved/Code-Signing at once'),
+  });
   await adoption.follow('Adopt the keys');
   await shell(sign);
   expect(await shell('lastmile inventory --adopt --prefix other')).toContain('Keys to adopt: 0');

@@ -126,9 +126,44 @@ describe('lastmile inventory', () => {
       JSON.parse((await shell.run(['inventory', '--adopt', flag, '--json'])).out).changed;
     shell.answers('ListKeyVersions', {});
     shell.answers('ImportKey', {});
+    shell.answers('GetAccess', { policy: Buffer.from('version: 1\n') });
     expect(await changed('--dry-run')).toBe(false);
     expect(await changed('--yes')).toBe(true);
   });
+
+  it.each([
+    ['allow', '**', [], false],
+    ['allow', '*/*', [], false],
+    ['allow', 'legacy/*', ['created'], false],
+    ['allow', 'legacy/*', [], true],
+    ['allow', 'legacy/*', ['bound', 'created'], true],
+    ['allow', 'other/*', ['created'], true],
+    ['deny', '**', [], true],
+  ])(
+    'beside a rule to %s %s, and a key whose versions are %j, adopts: %s',
+    async (effect, keys, versions, adopts) => {
+      const rule = {
+        id: 'old',
+        effect,
+        workloads: ['spiffe://example.org/a'],
+        keys: [keys],
+        operations: ['all'],
+      };
+      if (effect === 'allow') rule.operations = ['sign'];
+      const imported: unknown[] = [];
+      shell.answers('GetAccess', { policy: Buffer.from(JSON.stringify({ version: 1, rules: [rule] })) });
+      shell.answers('ListKeyVersions', {
+        keys: versions.map((provenance) => ({ key: 'legacy/jwt', provenance })),
+      });
+      shell.broker.answers.set('ImportKey', (request) => {
+        imported.push(request);
+        return {};
+      });
+      const { code, err } = await shell.run(['inventory', '--adopt', '--prefix', 'legacy', '--yes']);
+      expect([code, imported.length > 0], err).toEqual([adopts ? 0 : 1, adopts]);
+      expect(err.includes('the rule `old` would let its workloads use legacy/')).toBe(!adopts);
+    },
+  );
 
   it('fits 3,000 versions on one screen, with a line for each key, and keeps every row for --details and pipes', async () => {
     const versions = Array.from({ length: 3000 }, (_, i) => ({

@@ -21,6 +21,7 @@ import type { FlagsOf } from '../../shared/options.ts';
 import { json, table, write } from '../../shared/output.ts';
 import { type AdoptionPlan, MAX_PREFIX_LENGTH, planAdoption } from './adoption-plan.ts';
 import { cbomOf } from './cbom.ts';
+import { refuseInheritedRules } from './inherited-rules.ts';
 import { inventoryScreen } from './inventory-screen.ts';
 import { addUses, type Inventory, readInventory, summarise } from './token-inventory.ts';
 
@@ -150,14 +151,17 @@ async function adopt(
   inventory: Inventory,
   { context, flags, say }: Input<unknown, InventoryFlags>,
 ): Promise<Adoption> {
-  const taken = (await client.admin('ListKeyVersions', {})).keys.map(({ key }) => key);
+  const { prefix = 'adopted' } = flags;
+  const catalog = (await client.admin('ListKeyVersions', {})).keys;
+  const taken = catalog.map(({ key }) => key);
   // A secret key may be a copy of a managed key on any token, not only on those selected.
   const hasSecrets = inventory.objects.some(({ kind, key }) => kind === 'secret-key' && key === '');
   const all = hasSecrets && flags.token.length > 0 ? await readInventory(client, [], []) : inventory;
   const objects = all.objects.filter(
     ({ key, token }) => key !== '' || inventory.tokens.some(({ name }) => name === token),
   );
-  const plan = planAdoption(objects, flags.prefix ?? 'adopted', taken, all.omissions.length === 0);
+  const plan = planAdoption(objects, prefix, taken, all.omissions.length === 0);
+  await refuseInheritedRules(client, { prefix, keys: plan.adopt.map(({ key }) => key), catalog });
   const isJson = flags.json === true;
   const pending = flags.dryRun === true ? [] : plan.adopt;
   await say(planText(plan));
