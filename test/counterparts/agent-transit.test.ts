@@ -6,7 +6,6 @@ import { pathWithAgent, startAgent } from '../fakes/agent/agent.ts';
 import { expectRefusals } from '../fakes/commands/forgeries.ts';
 import { Guide } from '../fakes/commands/guide.ts';
 import { type RunningInstance, startInstance } from '../fakes/instance/instance.ts';
-import { freePort } from '../fakes/network/free-port.ts';
 import { BUILD_IMAGE, ORAS, REGISTRY, startRegistry } from '../fakes/releases/image-registry.ts';
 import { condaBin, MICROMAMBA } from './conda.ts';
 import { counterpart } from './support.ts';
@@ -123,9 +122,11 @@ counterpart("the agent's Vault Transit API", [MICROMAMBA, CURL, REGISTRY], () =>
   it('the sops guide runs as written, and `lastmile decrypt` unwraps the sops data key', async () => {
     const { guide, sh, read, cwd } = open('sops');
     // The migration journey follows this section.
-    await guide.without('Move from Vault').follow('', { 8210: String(await freePort()) });
+    await guide.without('Move from Vault').follow();
     expect(guide.left()).toEqual([]);
     expect(read('secrets.yaml')).not.toContain('horse');
+    // Without the agent, sops would send data keys to whichever program has taken a port that the file names.
+    expect(read('secrets.yaml').match(/(?<=vault_address: ).*/g)).toEqual(['https://lastmile.invalid']);
     writeFileSync(join(cwd, 'key.bin'), signatureIn(read('secrets.yaml')));
     await sh('lastmile decrypt payments/data key.bin --out key --as payments');
     expect(readFileSync(join(cwd, 'key'))).toHaveLength(32);

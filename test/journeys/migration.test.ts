@@ -183,7 +183,8 @@ it('migrates a sops file from Vault to Lastmile, and Vault can decrypt it until 
   ).toHaveLength(2);
   expect(await site.run('sops decrypt secrets.yaml')).toBe('password: correct horse\n');
   expect(await guide.follow('Move from Vault')).toContain('password: correct horse');
-  expect(site.read('secrets.yaml').toString()).not.toContain(vault.env.VAULT_ADDR);
+  expect(site.read('secrets.yaml').toString()).not.toContain('127.0.0.1');
+  delete site.env['VAULT_ADDR'];
 });
 
 it('migrates one Kubernetes API server to Lastmile while another still uses its key files', async () => {
