@@ -1,4 +1,13 @@
-/** Registers the HSM profiles by name and decides which are allowed in production. */
+/**
+ * Registers the HSM profiles by name and decides which are allowed in production.
+ *
+ * To add a profile:
+ * 1. Copy `generic.ts`. Declare the overrides that `doctor` found in `lacks`, `makes`, `keyWrap` and `omits`, and describe
+ *    the transport and the PIN. If the device counts each key's uses, set `usageCounter` and `usageRecord`.
+ * 2. Register it here. Add the library's self-description to `suggest.ts`, so that `doctor` picks the profile.
+ * 3. If the module runs without hardware, add a test that calls `describeAdapter` in `test/with-tools/modules`. That
+ *    suite fails if the profile promises more or less than the module does.
+ */
 
 import type { TokenConfig } from '../adapter.ts';
 import { cloudhsm } from './cloudhsm.ts';
