@@ -551,6 +551,15 @@ describe('audit report', () => {
     expect(gaps).toMatchObject([{ key: 'k', message: expect.stringContaining('k may be overdue') }]);
   });
 
+  it('lists no wallet key that only a wildcard schedules', async () => {
+    const policy = Buffer.from('version: 1\nkeys:\n  - { id: k, keys: ["*"], rotation: { every: 30d } }\n');
+    const active = { version: 1, state: 'active', createdAt: '2020-01-01T00:00:00.000Z', operation: 'sign' };
+    const keys = ['ES256', 'ES256K'].map((name) => ({ ...active, key: name, algorithms: [name] }));
+    const answer = async () => ({ policy, keys, abilities: keys, rotations: [], now: now() });
+    const overdue = await overdueRotations(logs(), [], { admin: answer, audit: answer });
+    expect(overdue.keys).toMatchObject([{ key: 'ES256' }]);
+  });
+
   it('lists an overdue key that is frozen', async () => {
     const policy = Buffer.from('version: 1\nkeys:\n  - { id: k, keys: [k], rotation: { every: 30d } }\n');
     const keys = [{ key: 'k', version: 1, state: 'active, frozen', createdAt: '2020-01-01T00:00:00.000Z' }];

@@ -1,5 +1,6 @@
 /** Finds the keys that are past the policy's rotation limits, and the rotations that are blocked or paused. */
 
+import { compileLoadedPolicy } from '../../../policy/decide/compile.ts';
 import { formatDuration } from '../../../policy/names/duration.ts';
 import { operationsReturning } from '../../../policy/operations.ts';
 import { rotationTerms } from '../../../policy/rule/wallet-keys.ts';
@@ -12,7 +13,7 @@ import type { ControlClient } from '../../client/control-client.ts';
 import { RELEASED } from '../../incident/impact/log-snapshot.ts';
 import { currentVersion } from '../../keys/current-version.ts';
 import { formatTime } from '../document/format.ts';
-import { activeModel } from '../query/active-policy.ts';
+import { activePolicy } from '../query/active-policy.ts';
 import { isDenial } from '../shared/denied-request.ts';
 import { changesOf, type Logs, unlessDenied } from './log-records.ts';
 import { isRotationOnTime, stallOf } from './rotation-on-time.ts';
@@ -53,7 +54,7 @@ export async function overdueRotations(
     .audit('GetAccess', {})
     .catch(unlessDenied(gaps, 'Audit.GetAccess', 'overdue rotations'));
   if (access === undefined) return { keys: null, stalled };
-  const { policy } = activeModel(access).permissions;
+  const policy = compileLoadedPolicy(activePolicy(access).loaded, '');
   const signing = access.abilities.filter(({ operation }) => operation === 'sign');
   const settings = new Map(signing.map((ability) => [ability.key, ability]));
   const terms = (key: string) => rotationTerms(policy, key, settings.get(key));
