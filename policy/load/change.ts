@@ -54,7 +54,7 @@ export function readActivePolicy(bytes: Uint8Array, given: PolicyOptions): Activ
     return { ...text, bytes, composed };
   }
   // An issuer may have left lastmile.yaml since, and that error would hide every finding.
-  return { ...policyTextOf(composed, { ...options, evidenceSources: undefined }), bytes, composed };
+  return { ...policyTextOf(composed, { ...options, mayLackSources: true }), bytes, composed };
 }
 
 /**

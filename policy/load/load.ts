@@ -24,6 +24,7 @@ import type { RuleContext } from '../terms/term.ts';
 import { checkAlternatives } from './check-alternatives.ts';
 import { checkDenials } from './check-denials.ts';
 import { checkGuessLimits } from './check-guess-limits.ts';
+import { checkHardwarePins } from './check-hardware-pins.ts';
 import { checkMissedRequests } from './check-missed-requests.ts';
 import { checkMisspeltKeys } from './check-misspelt-keys.ts';
 import { checkOverlaps } from './check-overlaps.ts';
@@ -62,6 +63,8 @@ export interface PolicyOptions extends KnownNames, PolicyFileNames {
   readonly now?: number | undefined;
   /** True for a policy that is or was active, whose findings are all tolerated. For a change, see change.ts. */
   readonly isInForce?: boolean | undefined;
+  /** True if a rule may need a source that `evidenceSources` lacks. The findings about the others are still reported. */
+  readonly mayLackSources?: boolean | undefined;
   /** A broker's record of its earlier policies, against which a change is checked. */
   readonly countHistory?: CountHistory | undefined;
 }
@@ -164,7 +167,7 @@ export function loadWithFindings(composed: ComposedPolicy, options: PolicyOption
   // Give the platform and each tenant only their own profile ids and limits, because errors list them.
   const contextOf = (tenant: Tenant | undefined): RuleContext => ({
     approvers,
-    sources: options.evidenceSources,
+    sources: options.mayLackSources ? undefined : options.evidenceSources,
     calendars,
     profiles: new Set(certificateProfiles.map(({ id }) => id).filter((id) => tenantOf(id) === tenant)),
     limits: new Map([...limits].filter(([name]) => tenantOf(name) === tenant)),
@@ -212,6 +215,7 @@ export function loadWithFindings(composed: ComposedPolicy, options: PolicyOption
     checkGuessLimits(keys, rules, report);
     checkPublishedKeys(keys, rules, report);
     checkRunClaims(rules, approvers, options.evidenceSources, report);
+    checkHardwarePins(rules, options.evidenceSources, report);
   }
   if (report.issues.length > 0) return refusedPolicy(withLikelyCauses(report.issues, composed.nearMisses));
   checkOverlaps(rules, tenantOf, options.now, report);

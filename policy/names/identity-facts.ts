@@ -20,8 +20,10 @@ export interface EvidenceSource extends Pick<AppraisedEvidence, 'kind' | 'issuer
   readonly claims: readonly string[];
   /** True if its JWTs identify delegating subjects. */
   readonly isForSubjects: boolean;
-  /** An OIDC issuer's `spiffe_id`. */
-  readonly idTemplate?: string;
+  /** The `spiffe_id` of an OIDC issuer or a hardware source. */
+  readonly idTemplate?: string | undefined;
+  /** For a hardware source: the lists of claims of which it requires none, so that a rule must pin one of each. */
+  readonly unpinned?: readonly (readonly string[])[];
   /** True for a source of statements that carry no verified time. */
   readonly isUndated?: boolean;
 }

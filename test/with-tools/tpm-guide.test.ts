@@ -117,7 +117,7 @@ it("a client attests again after a rule's max_age, and is denied once a PCR has 
     keys: [billing/invoices]
     operations: [sign]
     evidence: { has: [tpm], max_age: 4s }
-    when: 'claims.tpm.pcr7 == "${await tpm.pcr(7)}"'
+    when: 'claims.tpm.ek == "${tpm.ek}" && claims.tpm.pcr7 == "${await tpm.pcr(7)}"'
 `;
   appendFileSync(join(instance.directory, 'policy.yaml'), rule);
   expect(await guide.run('lastmile policy reload')).toMatchObject({ code: 0 });

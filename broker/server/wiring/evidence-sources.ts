@@ -1,9 +1,11 @@
 /** Lists the evidence sources configured in lastmile.yaml. A new policy that requires any other source is rejected. */
 
 import { type EvidenceSource, SVID_STRENGTH } from '../../../policy/names/identity-facts.ts';
-import { claimNames } from '../../identity/hardware/claims.ts';
+import { claimNames, PINS } from '../../identity/hardware/claims.ts';
 import { statementClaimNames } from '../../identity/statement/source.ts';
+import { isDefaultMeasurement } from '../../proto/default-measurements.ts';
 import type { LastmileConfig } from '../config/config.ts';
+import type { HardwareConfig } from '../config/hardware.ts';
 
 export function evidenceSources({ attestation, trustDomains }: LastmileConfig): readonly EvidenceSource[] {
   const svids: EvidenceSource['kind'][] = attestation.jwtSvid ? ['x509-svid', 'jwt-svid'] : ['x509-svid'];
@@ -36,6 +38,8 @@ export function evidenceSources({ attestation, trustDomains }: LastmileConfig): 
         strength: 'hardware-signed',
         claims: claimNames(source),
         isForSubjects: false,
+        idTemplate: source.spiffeId,
+        unpinned: PINS[source.type].filter((claims) => !claims.some((claim) => isPinned(source, claim))),
       }),
     ),
     ...attestation.statements.map(
@@ -49,4 +53,9 @@ export function evidenceSources({ attestation, trustDomains }: LastmileConfig): 
       }),
     ),
   ];
+}
+
+function isPinned({ files, require }: HardwareConfig, claim: string): boolean {
+  if (claim === 'ek' && files.eks !== undefined) return true;
+  return require[claim]?.some(isDefaultMeasurement) === false;
 }

@@ -170,7 +170,7 @@ export class Deployment {
         config.attestation = {
           ...attestationOf(site.path('.lastmile'), [this.kubernetes, people]),
           credential_lifetime: `${CREDENTIAL_LIFETIME_MS}ms`,
-          hardware: [{ name: 'enclaves', type: 'nitro' }],
+          hardware: [{ name: 'enclaves', type: 'nitro', require: { pcr0: ['01'.repeat(48)] } }],
         };
       });
     }
