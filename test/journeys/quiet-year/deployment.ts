@@ -3,6 +3,7 @@
 import { expect, vi } from 'vitest';
 import { parse, stringify } from 'yaml';
 import { roleUsers } from '../../../hsm-adapters/processes/isolation.ts';
+import { spareKey } from '../../fakes/approvals/spare-key.ts';
 import { eventually, type Site, spiffeId } from '../harness/site.ts';
 import { softHsmToken } from '../harness/tokens.ts';
 import { DAY } from '../years/host-clock.ts';
@@ -116,7 +117,7 @@ export class Deployment {
 
   approver(id: string): object {
     const publicKey = this.site.read(`${id}.pub`).toString().trim();
-    return { id, spiffeId: spiffeId(id), keys: [{ method: 'sshsig', publicKey }] };
+    return { id, spiffeId: spiffeId(id), keys: [{ method: 'sshsig', publicKey }, spareKey(id)] };
   }
 
   async work(): Promise<void> {
