@@ -71,6 +71,22 @@ it('lets an active policy keep a quorum that is not bound, as a finding', () => 
   expect(loaded.tolerated.map(({ id }) => id)).toEqual([['unbound-approval', 'settles']]);
 });
 
+it('refuses a quorum for CI jobs that an approver without a linked account can meet alone', () => {
+  const job = { ...under('jobs/7'), evidence: { issuer: ['ci'] } };
+  const approvers = [person('anna', ANNA, { alsoActsAs: [LINK] }), ...PEOPLE.slice(1)];
+  const groups = { treasury: ['anna', 'ben', 'cleo'], linked: ['anna'], ciso: ['ben'] };
+  const policy = (seats: object, rule: object = job) =>
+    policyOf({ ...seats, within: '1h', bind: 'none' }, rule, { approvers, groups });
+  const of = (...asked: Parameters<typeof policy>) => refusals(policy(...asked), { evidenceSources });
+  const one = (group: string) => ({ approvals: 1, of: group });
+  const two = { approvals: 2, of: 'treasury' };
+  expect(of(one('treasury'))).toMatch(/`ben` could start a CI run.*`cleo` could start a CI run/s);
+  expect(of({ any: [two, one('ciso')] })).toMatch(/^[^\n]*`ben` could start a CI run[^\n]*$/);
+  expect([of(one('linked')), of(two), of(one('ciso'), {})]).toEqual(['', '', '']);
+  const { loaded } = readPolicyText(policy(one('ciso')), { evidenceSources, isInForce: true });
+  expect(loaded.tolerated.map(({ id }) => id[0])).toEqual(['unlinked-sole-voter']);
+});
+
 it('warns if `quorum.bind` names a claim that changes when a CI job is retried', () => {
   expect(warnings(policyOf({ ...QUORUM, bind: ['job_id'] })).join()).toContain('retried job');
 });

@@ -3,6 +3,7 @@
 import { isHardware } from '../../broker/base/hardware-kinds.ts';
 import type { EvidenceSource } from '../names/identity-facts.ts';
 import type { Approver } from '../quorum.ts';
+import { seatsMet } from '../rule/seats.ts';
 import type { Report } from '../source/report.ts';
 import { quoteSource } from '../source/source-issue.ts';
 import { checkStatementLinks } from './check-statement-links.ts';
@@ -61,11 +62,31 @@ export function checkRunClaims(
     if (toBind !== undefined || bind.some((name) => mayBeOfToken(name, sources))) {
       checkLinkedToken(rule, linked, report);
     }
+    if (toBind !== undefined) checkSoleVoters(rule, { approvers, groups }, report);
     if (toBind === undefined || rule.bindsNothing || RUN_IDENTIFYING.some(binds)) continue;
     report.refuseIfNew(
       [covers === 'rule' ? 'unbound-grant' : 'unbound-approval', rule.id],
       at,
       `another CI run, of any commit, can use an approval of \`${rule.id}\`: set \`bind: [${toBind.join(', ')}]\`, or \`bind: none\` if you mean that`,
+    );
+  }
+}
+
+/** Refuses a quorum for CI jobs that one person can meet alone, unless the broker can recognise that person's runs. */
+function checkSoleVoters(
+  { id: rule, index, dynamic }: LoadedRule,
+  { approvers, groups }: Pick<ApproverDirectory, 'approvers' | 'groups'>,
+  report: Report,
+): void {
+  const quorum = dynamic?.quorum;
+  if (quorum?.approvals !== 1) return;
+  const directory = { groupMembers: (group: string) => new Set(groups.get(group)) };
+  for (const { id, alsoActsAs } of approvers) {
+    if (alsoActsAs !== undefined || !seatsMet(quorum, [id], directory)) continue;
+    report.refuseIfNew(
+      ['unlinked-sole-voter', rule, `approver/${id}`],
+      ['rules', index, 'quorum'],
+      `${quoteSource(id)} could start a CI run and approve it alone under \`${rule}\`: require two approvals, or link their CI account with \`alsoActsAs\``,
     );
   }
 }

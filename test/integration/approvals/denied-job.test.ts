@@ -31,18 +31,20 @@ async function trailOf(client: Awaited<ReturnType<typeof job>>): Promise<string>
 
 async function prepare(directory: string) {
   await editYaml({ directory }, (yaml) => yaml.set('attestation', attestationOf(directory, [github])));
+  const { block } = await makePerson(directory, 'anna');
   await endPolicyWith(
     directory,
     `  - id: release
     workloads: ["${github.spiffeId}"]
     keys: [billing/invoices]
     operations: [sign]
+    evidence: {issuer: [github]}
     when: claims.github.ref.startsWith("refs/tags/") && string(request.bytes) == claims.github.sha
     limits: [{max: 1, per: 1h, by: workload}]
     quorum: {approvals: 1, of: release, within: 1h, uses: 2, bind: none}
 groups: {release: [anna]}
 approvers:
-${(await makePerson(directory, 'anna')).block}`,
+${block.replace('keys:', 'alsoActsAs: [{issuer: github, claim: actor_id, value: "10"}], keys:')}`,
   );
 }
 

@@ -127,11 +127,13 @@ function writePolicy(site: Site): void {
         workloads: [spiffeId('github/65/*')],
         ...signs,
         keys: [GATED_KEY],
+        evidence: { issuer: ['github'] },
         quorum: { approvals: 1, of: 'leads', within: '1h', bind: 'none' },
       },
     ];
     policy.groups = { leads: ['ann'] };
-    policy.approvers = [{ id: 'ann', keys: [{ method: 'webauthn', credentialId, publicKey }] }];
+    const alsoActsAs = [{ issuer: 'github', claim: 'actor_id', value: '10' }];
+    policy.approvers = [{ id: 'ann', alsoActsAs, keys: [{ method: 'webauthn', credentialId, publicKey }] }];
     policy.roles ??= [];
     policy.roles.push({ id: 'responder', members: [spiffeId('sso/responder/*')], allow: { methods } });
   });

@@ -87,7 +87,7 @@ it.each([
   ['--github', ['run_id', 'sha']],
   ['--gitlab', ['pipeline_id', 'sha']],
 ])('binds the approval of a %s job to its run and commit', async (platform, bind) => {
-  const flags = `${platform} acme/app --owner-id 65 --repository-id 74 --quorum security=1 --dry-run --json`;
+  const flags = `${platform} acme/app --owner-id 65 --repository-id 74 --quorum security=2 --dry-run --json`;
   const { out } = await cli.run(`workload add job --key a/b --allow sign ${flags}`.split(' '));
   expect(JSON.parse(out).rule.quorum.bind).toEqual(bind);
 });
