@@ -20,6 +20,7 @@ import { fields } from '../../shared/output.ts';
 import { gainsFieldIfAny } from '../../shared/policy-gains.ts';
 import { ROLLOUT_OPTIONS, requireCompleted, rolloutOf, stageText, waitForRollout } from './policy-stages.ts';
 import { CHANGE_TIMEOUT_SECONDS } from './proposal.ts';
+import { refuseRestoredAccess } from './rollback-check.ts';
 
 type ActivationInput = Input<unknown, FlagsOf<typeof ROLLOUT_OPTIONS> & ConnectionFlags>;
 
@@ -47,7 +48,10 @@ export function addActivate(policy: Command, context: CliContext): void {
     connection: CONTROL,
     timeoutSeconds: CHANGE_TIMEOUT_SECONDS,
     prepare: ({ flags }) => ({ policyHash: flags.hash, reason: flags.reason, ...rolloutOf(flags) }),
-    run: (client, input): Promise<Answer> => activate(client, input.prepared, input),
+    async run(client, input): Promise<Answer> {
+      await refuseRestoredAccess(client, input.flags.hash);
+      return await activate(client, input.prepared, input);
+    },
     ...ANSWER,
   });
 }

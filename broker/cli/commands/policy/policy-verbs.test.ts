@@ -340,6 +340,7 @@ describe('policy versions', () => {
   });
 
   it('activate needs a hash and a reason, and sends them', async () => {
+    shell.answers('GetPolicy', {});
     shell.answers('ActivatePolicy', { policyHash: HASH, log: { origin: 'o', leafIndex: 9 } });
     expect((await shell.run(['policy', 'activate', '--hash', HASH])).code).toBe(2);
     const run = await shell.run(['policy', 'activate', '--hash', HASH, '--reason', 'INC-12']);
@@ -363,6 +364,7 @@ describe('staged policy rollouts', () => {
   });
 
   it('starts a staged rollout with the given flags, and returns immediately with --detach', async () => {
+    shell.answers('GetPolicy', {});
     shell.answers('ActivatePolicy', { stage });
     const run = await shell.run([...activate, '--stage', '1,3,all', '--expect-denials', '--detach']);
     expect(shell.seen).toMatchObject({
@@ -378,6 +380,7 @@ describe('staged policy rollouts', () => {
   ])(
     '`policy activate --stage` waits for the rollout and exits 0 only if that rollout completed (final status: %j)',
     async (end, code, words) => {
+      shell.answers('GetPolicy', {});
       shell.answers('ActivatePolicy', { stage });
       shell.answers('GetPolicyStage', { stage: { ...stage, ...end } });
       const run = await shell.run([...activate, '--stage', '1,3,all']);
