@@ -223,7 +223,8 @@ export const SECTIONS: readonly Section[] = [
       sign() { (cd release; lastmile sign-files release/files $(seq $N) --proof --as job --instance ../.lastmile); }
       sign || true
       id=$(lastmile approvals list --json --as alice | jq -r '.[0].id')
-      lastmile approvals approve "$id" --ssh-key alice --yes --as alice
+      lastmile approvals show "$id" --attachment - --as alice >list.sums
+      lastmile approvals approve "$id" --attachment list.sums --ssh-key alice --yes --as alice
       sign
       rm -rf sealed; mkdir sealed; TypeScript write-sealed $N 64 >rows.jsonl
       lastmile keys rotate payments/data --overlap 0 --reason bench`,

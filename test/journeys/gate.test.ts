@@ -14,7 +14,7 @@ import { eventually, type Site } from './harness/site.ts';
 import { Run } from './release/ci.ts';
 import { type Images, setUpImages } from './release/images.ts';
 import { openTutorial, setUp, type Team } from './release/set-up.ts';
-import { approve, certify, untilDefault } from './release/steps.ts';
+import { approve, attachmentOption, certify, untilDefault } from './release/steps.ts';
 
 const KEY = 'release/finished';
 const IMAGE_KEY = 'release/images';
@@ -86,10 +86,11 @@ async function rotateSigningKey(name) {
 
 const deliver = (run) =>
   home.run(`rm -rf gate/finished; mkdir gate/finished; tar -xf runs/${run.id}/finished.tar -C gate/finished`);
-const vote = (id, name) =>
-  home
-    .as(name)
-    .run(`approvals approve ${id} --ssh-key ${name}.key --yes --control ${profileOf(home).control}`);
+
+async function vote(id, name) {
+  const options = `--control ${profileOf(home).control} ${await attachmentOption(home, name, id)}`;
+  return await home.as(name).run(`approvals approve ${id} --ssh-key ${name}.key --yes ${options}`);
+}
 
 /** The teams vote at different brokers. */
 async function release(tag) {

@@ -13,6 +13,7 @@ import { CREDENTIAL_SECONDS, openTutorial, setUp, type Team } from './release/se
 import {
   approve,
   approveOnPhone,
+  attachmentOption,
   certify,
   openOnPhone,
   startRotation,
@@ -87,8 +88,9 @@ it('signs twenty release files after two approvals, and rejects a vote by the pe
   await eventually(() =>
     expect(team.notices.find((body) => body.includes(request.link))).toContain('release/files'),
   );
+  const list = await attachmentOption(team.home, 'carol', request.id);
   expect(
-    await team.home.as('carol').attempt(`approvals approve ${request.id} --ssh-key carol.key --yes`),
+    await team.home.as('carol').attempt(`approvals approve ${request.id} --ssh-key carol.key --yes ${list}`),
   ).toMatchObject({ code: 1, err: expect.stringMatching(/^error: .*actor_id/m) });
   const approveOwnBuild = (tag) =>
     openTutorial(team.home)

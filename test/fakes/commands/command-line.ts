@@ -117,14 +117,23 @@ export class CommandLine {
 
   async run(
     argv: readonly string[],
-    options: { stdin?: Uint8Array; isTTY?: boolean; columns?: number; env?: Record<string, string> } = {},
+    options: {
+      stdin?: Uint8Array;
+      typed?: string;
+      isTTY?: boolean;
+      columns?: number;
+      env?: Record<string, string>;
+    } = {},
   ): Promise<Outcome> {
     const out: Buffer[] = [];
     const err: Buffer[] = [];
     const context: CliContext = {
       stdout: Object.assign(collector(out), { isTTY: options.isTTY === true, columns: options.columns }),
       stderr: collector(err),
-      stdin: Readable.from(options.stdin === undefined ? [] : [options.stdin]),
+      stdin:
+        options.typed === undefined
+          ? Readable.from(options.stdin === undefined ? [] : [options.stdin])
+          : Object.assign(Readable.from([options.typed]), { isTTY: true }),
       env: options.env ?? {},
       cwd: this.cwd,
     };

@@ -56,8 +56,13 @@ async function approved<T>(signing: Promise<T>, ...voters: string[]): Promise<T>
       (await bob.approvals('List', {})).approvals.find(({ state }) => state === 'open');
     const { id, act } = await vi.waitUntil(open, { timeout: 120_000, interval: 200 });
     const { text } = JSON.parse((await succeeds(`approvals show ${id} --json --as bob`)).out);
-    const isBinary = JSON.parse(act).content.kind === 'attached' && text === undefined;
-    const flags = isBinary ? '--yes --attachment F' : '--yes';
+    const { kind } = JSON.parse(act).content;
+    const isBinary = kind === 'attached' && text === undefined;
+    let flags = isBinary ? '--yes --attachment F' : '--yes';
+    if (kind === 'manifest') {
+      await succeeds(`approvals show ${id} --attachment ${id}.sums --as bob`);
+      flags += ` --attachment ${id}.sums`;
+    }
     const keys = { alice: '--ssh-key approvers/alice', bob: '--jws-key approvers/bob.pem' };
     for (const name of voters) await succeeds(`approvals approve ${id} ${flags} ${keys[name]} --as ${name}`);
   };

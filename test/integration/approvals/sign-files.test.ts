@@ -64,11 +64,15 @@ async function approveNext(before?: () => void) {
     );
   await expect.poll(open).toBeDefined();
   before?.();
+  const { id } = (await open())!;
+  await run('bob', 'approvals', 'show', id, '--attachment', file(`${id}.sums`));
   const voted = await run(
     'bob',
     'approvals',
     'approve',
-    (await open())!.id,
+    id,
+    '--attachment',
+    file(`${id}.sums`),
     '--yes',
     '--jws-key',
     file('approvers/bob.pem'),

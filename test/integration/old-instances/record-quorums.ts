@@ -27,7 +27,10 @@ export async function addApprovers(directory: string): Promise<string> {
 export async function approve(release: Release, at: At, id: string, approver: string): Promise<void> {
   const file = join(at.directory, 'approvers', approver);
   const key = approver === 'bob' ? `--ssh-key ${file}.key` : `--jws-key ${file}.pem`;
-  await release.lastmile(at, `approvals approve ${id} --as ${approver} ${key} --yes`);
+  const { act } = JSON.parse(await release.lastmile(at, `approvals show ${id} --as ${approver} --json`));
+  const list = JSON.parse(act).content.kind === 'manifest' ? ` --attachment ${file}.sums` : '';
+  if (list !== '') await release.lastmile(at, `approvals show ${id} --as ${approver}${list}`);
+  await release.lastmile(at, `approvals approve ${id} --as ${approver} ${key} --yes${list}`);
 }
 
 export async function leaveProofs(release: Release, at: At): Promise<QuorumRecord['gatedUses']> {

@@ -1,7 +1,7 @@
 /** The steps of "Sign a release in CI" that wait for approvers or for the brokers. */
 
 import { expect } from 'vitest';
-import { eventually } from '../harness/site.ts';
+import { eventually, type Site } from '../harness/site.ts';
 import { openTutorial, type Team } from './set-up.ts';
 
 type Page = Team['phone']['page'];
@@ -16,9 +16,17 @@ export async function openOnPhone({ phone: { page, context } }: Team, link: stri
   return page;
 }
 
+/** Returns the option with which an approver accepts the request's own attachment, or '' if it has none. */
+export async function attachmentOption(site: Site, name: string, id: string): Promise<string> {
+  const option = `--attachment ${id}.attached`;
+  const { code } = await site.as(name).attempt(`approvals show ${id} ${option} --timeout 100`);
+  return code === 0 ? option : '';
+}
+
 /** Votes as bob with the tutorial's command, and then as alice on her phone, after `look` has seen the page. */
 export async function approve(team: Team, { id, link }: { id: string; link: string }, look?: Look) {
-  await openTutorial(team.home).next('6.', { ID: `${id} --yes` });
+  const attachment = await attachmentOption(team.home, 'bob', id);
+  await openTutorial(team.home).next('6.', { ID: `${id} --yes ${attachment}` });
   await approveOnPhone(team, link, look);
 }
 

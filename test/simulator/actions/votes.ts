@@ -2,6 +2,7 @@
 
 import { APPROVERS } from '../deployment/policy.ts';
 import type { CommandResult } from '../model/outcome.ts';
+import { MANIFEST } from '../model/terms.ts';
 import type { Turn } from './action.ts';
 
 /** Returns true if the broker accepted a vote. */
@@ -27,10 +28,21 @@ export async function decide({ world, host }: Omit<Turn, 'pick'>, id: string): P
   }
 }
 
-function approve({ world, host }: Omit<Turn, 'pick'>, id: string, person: string): Promise<CommandResult> {
+async function approve(
+  { world, host }: Omit<Turn, 'pick'>,
+  id: string,
+  person: string,
+): Promise<CommandResult> {
   const file = world.deployment.write(
     'approver.jwk',
     JSON.stringify(APPROVERS[person].privateKey.export({ format: 'jwk' })),
   );
-  return world.command(host, `approvals approve ${id} --jws-key ${file} --yes`, person);
+  const line = `approvals approve ${id} --jws-key ${file} --yes`;
+  const result = await world.command(host, line, person);
+  if (!result.printed.includes('a list of digests')) return result;
+  return await world.command(
+    host,
+    `${line} --attachment ${world.deployment.write('own.sums', MANIFEST)}`,
+    person,
+  );
 }

@@ -52,8 +52,8 @@ async function run(broker: ClusterBroker, line: string, as?: string): Promise<st
   return out;
 }
 
-function approve(broker: ClusterBroker, id: string): Promise<string> {
-  return run(broker, `approvals approve ${id} --jws-key approvers/anna.pem --yes`, 'anna');
+function approve(broker: ClusterBroker, id: string, options = ''): Promise<string> {
+  return run(broker, `approvals approve ${id} --jws-key approvers/anna.pem --yes${options}`, 'anna');
 }
 
 async function decryptWithApproval(broker: ClusterBroker): Promise<void> {
@@ -107,7 +107,10 @@ it('a trail with approvals, denials and a failover verifies with either release,
   await signAndBeRefused(a);
   writeFileSync(join(cwd, 'app.tar'), 'a release');
   const signFiles = `sign-files release/files ${join(cwd, 'app.tar')}`;
-  await approve(a, /\b[0-9a-f]{32}\b/.exec((await a.type(signFiles, 'payments')).err)[0]);
+  const [listId] = /\b[0-9a-f]{32}\b/.exec((await a.type(signFiles, 'payments')).err);
+  const attachment = ` --attachment ${join(cwd, 'app.sums')}`;
+  await run(a, `approvals show ${listId}${attachment}`, 'anna');
+  await approve(a, listId, attachment);
   await a.kill();
   await run(b, signFiles, 'payments');
   await signAndBeRefused(b);

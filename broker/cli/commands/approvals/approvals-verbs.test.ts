@@ -59,7 +59,23 @@ describe('approvals', () => {
     expect(out).toContain('  | pay 100\n');
     expect(out).toContain('1 of 2');
     expect(out).toMatch(/^justification: +month end$/m);
-    expect((await shell.run(['approvals', 'show', ID, '--signing-input'])).out).toBe(DOCUMENT);
+    expect(await shell.run(['approvals', 'show', ID, '--signing-input'])).toMatchObject({
+      out: DOCUMENT,
+      err: expect.stringContaining('  | pay 100\n'),
+    });
+  });
+
+  it.each([
+    ['a short ID, and the answer no', ID, 'no\n', false],
+    ['a short ID, and the answer yes', ID, 'yes\n', true],
+    ['the full ID', approvalDigest(DOCUMENT).toString('hex'), 'no\n', true],
+  ])('on a terminal, `approve --yes` asks unless it has the full ID: %s', async (_, id, typed, hasVoted) => {
+    const { privateKey } = generateKeyPairSync('ed25519');
+    writeFileSync(shell.path('key'), privateKey.export({ type: 'pkcs8', format: 'pem' }));
+    shell.answers('Get', approval());
+    shell.answers('Approve', approval());
+    await shell.run(['approvals', 'approve', id, '--yes', '--jws-key', 'key'], { typed });
+    expect(shell.seen?.['jws'] !== undefined).toBe(hasVoted);
   });
 
   it('show prints the full ID, which binds the whole document', async () => {
@@ -392,6 +408,11 @@ describe('approve --attachment', () => {
   );
 
   it("does not take the broker's list in place of the approver's", async () => {
+    expect(await approve(manifest, '--json')).toMatchObject({
+      code: 2,
+      err: expect.stringContaining('your own build'),
+      hasVoted: false,
+    });
     expect(await approve(manifest, '--require-attachment')).toMatchObject({
       code: 2,
       err: expect.stringContaining('needs --attachment'),

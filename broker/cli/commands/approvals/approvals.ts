@@ -11,7 +11,6 @@ import {
   type ApprovalRequest,
   contentProof,
   describeRequester,
-  hasAttachment,
   parseApprovalRequest,
   reasonText,
   renderApprovalRequest,
@@ -35,7 +34,7 @@ import { APPROVER } from './approver-connection.ts';
 import { approverSignature, SIGNATURE_OPTIONS } from './approver-signature.ts';
 import { type AttachingRequest, fetchContent, requireContent, reviewedContent } from './attached-content.ts';
 import { rejectionMark, rejectionNotes, rejectionsText } from './earlier-rejections.ts';
-import { brokersId, fullIdOf, isIdOf } from './full-id.ts';
+import { brokersId, fullIdOf, isFullId, isIdOf } from './full-id.ts';
 import { listOwnApprovals, ownApprovalTable, withdrawOwnApproval } from './own-approvals.ts';
 import { splitPolicyRequest } from './policy-request-text.ts';
 
@@ -196,10 +195,8 @@ function addShow(approvals: Command, context: CliContext): void {
       }
       const content = await fetchContent(connect, attaching(approval));
       if (signingInput !== true) return { approval, content };
-      // The document names its content only by a digest, which a signer cannot judge.
-      if (hasAttachment(parseDocument(approval).content)) {
-        await write(context.stderr, requestText(approval, content));
-      }
+      // An earlier `show` may have displayed another request with this short ID.
+      await write(context.stderr, requestText(approval, content));
       await write(context.stderr, rejectionsText(approval));
       await writeOutput(context, undefined, [Buffer.from(approval.act)], 0o600);
       return undefined;
@@ -274,9 +271,10 @@ function addApprove(approvals: Command, context: CliContext): void {
       ...SIGNATURE_OPTIONS,
       '--approver <name>': "name of the signer, when you submit another approver's signature",
       '--attachment <file>':
-        'the content that you reviewed, or a checksum list in any form that sign-files reads; required for binary content and for text above 64 KiB',
+        'the content that you reviewed, or a checksum list in any form that sign-files reads; required for a list of files, binary content and text above 64 KiB',
       '--require-attachment': 'refuse to run without --attachment',
-      '--yes': 'skip the confirmation prompt; give the full ID that `approvals show` printed',
+      '--yes':
+        'skip the confirmation prompt; on a terminal, only with the full ID that `approvals show` printed',
     },
     examples: [
       'lastmile approvals approve 1f0c5a0ec3b1d96bd2f1c7e5a4c3b2a1 --as alice --ssh-key ~/.ssh/id_ed25519_sk',
@@ -300,8 +298,9 @@ function addApprove(approvals: Command, context: CliContext): void {
       // Last, so that long content cannot push it off the screen.
       await write(context.stderr, rejectionsText(approval));
       if (flags.signature === undefined) {
+        // A person may have reviewed another request with this short ID. A script has nobody to ask.
         await confirm(context, {
-          isAgreed: flags.yes === true,
+          isAgreed: flags.yes === true && (isFullId(id) || context.stdin.isTTY !== true),
           question: 'Approve exactly this?',
           otherwise: 'not approved',
           advice: 'review the request, then add --yes',

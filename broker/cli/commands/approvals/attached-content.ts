@@ -74,7 +74,7 @@ export async function requireContent(
 
 /**
  * Returns the attachment that a vote is about: the approver's own copy in `file`, or else the broker's, if the command
- * can display it whole. Returns undefined if the request has none. @throws CliError
+ * can display it whole and it is no list of digests. Returns undefined if the request has none. @throws CliError
  */
 export async function reviewedContent(
   connect: Connect<ControlClient>,
@@ -86,7 +86,15 @@ export async function reviewedContent(
   const { id, act } = request;
   if (!hasAttachment(act.content)) return undefined;
   const content = await requireContent(connect, request);
-  if (act.content.kind === 'manifest' || inlineContent(act.operation, content)) return content;
+  if (act.content.kind === 'manifest') {
+    throw new CliError(EXIT.usage, 'the request is for a list of digests, which you cannot judge by eye', {
+      advice: [
+        'pass the checksum list of your own build with --attachment',
+        `to trust the requester's digests instead, save its list with ${lastmile`approvals show ${id} --attachment FILE`}, and pass that`,
+      ],
+    });
+  }
+  if (inlineContent(act.operation, content)) return content;
   throw new CliError(
     EXIT.usage,
     'the content is binary or too long to display: review it before you approve',

@@ -11,9 +11,13 @@ export function fullIdOf(document: string): string {
   return approvalDigest(document).toString('hex');
 }
 
+export function isFullId(given: string): boolean {
+  return FULL_ID.test(given);
+}
+
 /** Returns the ID by which the broker knows a request, given that ID or the full one. */
 export function brokersId(given: string): string {
-  return FULL_ID.test(given) ? given.slice(0, given.length / 2) : given;
+  return isFullId(given) ? given.slice(0, given.length / 2) : given;
 }
 
 export function isIdOf(given: string, document: string): boolean {
