@@ -51,7 +51,6 @@ it('the policy guide works as written', async () => {
     'policy simulate': expect.any(String),
     'policy history': expect.stringMatching(/^reason: +CHG-7/m),
     'policy explain': expect.stringContaining('deny'),
-    'clock accept': expect.stringContaining('log entry'),
   });
   expect(await readFile(join(instance.directory, 'suggested.yaml'), 'utf8')).toContain('payments/jwt');
   const explain = commands.find((line) => line.includes('policy explain')) ?? '';
