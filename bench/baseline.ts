@@ -85,29 +85,37 @@ async function networkRound(options: BaselineOptions): Promise<Round> {
   return await compare(comparison, 'network_a256gcm', key, UNARY);
 }
 
-/** They warm up in turns too. V8 may shrink an idle process's heap, which makes its next rounds cost more. */
+/** They warm up together too. V8 may shrink an idle process's heap, which makes its next rounds cost more. */
 async function warmUp(comparison: Comparison, key: FullPathKey, load: Load): Promise<void> {
   const { own, other } = comparison;
   const warmAt = new Map([own, other].map((path) => [path, path.checkedResults + WARM_UP_OPERATIONS]));
   while ([...warmAt].some(([path, operations]) => path.checkedResults < operations)) {
-    await sample(comparison, own, key, load);
-    await sample(comparison, other, key, load);
+    await sampleBoth(comparison, key, load);
   }
 }
 
 async function compare(comparison: Comparison, name: string, key: FullPathKey, load: Load): Promise<Round> {
-  const { own, other } = comparison;
-  const take = (path: FullPath) => sample(comparison, path, key, load);
-  // The order is own, other, other, own, so that drift affects both equally.
-  const first = await take(own);
-  const baseline = [await take(other), await take(other)];
-  const measured = [first, await take(own)];
+  const pairs = [await sampleBoth(comparison, key, load), await sampleBoth(comparison, key, load)];
+  const measured = pairs.map(([own]) => own);
+  const baseline = pairs.map(([, other]) => other);
   return {
     name,
     cpuMicros: sum(measured, cpuMicros) / 2,
     cpuRatio: sum(measured, cpuMicros) / sum(baseline, cpuMicros),
     rateRatio: sum(measured, rate) / sum(baseline, rate),
   };
+}
+
+/** Both run at once, because a shared host's speed changes by a fifth from one second to the next. */
+function sampleBoth(
+  comparison: Comparison,
+  key: FullPathKey,
+  load: Load,
+): Promise<[FullPathSample, FullPathSample]> {
+  return Promise.all([
+    sample(comparison, comparison.own, key, load),
+    sample(comparison, comparison.other, key, load),
+  ]);
 }
 
 /** @throws Error if a request fails */

@@ -154,7 +154,7 @@ export const CATALOGUE: Readonly<Record<string, Bug>> = {
     file: 'broker/keyuse/operations/encryption.ts',
     find: 'if (guesses.length > 0) return false;',
     replace: '',
-    scenario: '1 guess',
+    scenario: '1 guess:0:2',
   },
   'named-list-is-dropped': {
     check: 2,
