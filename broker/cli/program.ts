@@ -31,7 +31,7 @@ Exit codes:
   5  incomplete: an audit log or a copy of one is valid but has missing data,
      a broker in the cluster has not confirmed a restrictive change,
      a removed workload still has access,
-     a frozen name looks mistyped, a check was not told which key to expect,
+     a frozen name looks mistyped, only the broker vouches for its log key,
      the default limit cut the list of --json,
      no CRL tells verifiers of a revocation,
      or re-encrypt skipped a symbolic link

@@ -14,7 +14,7 @@ const ORIGINS = [1, 2, 3].map((n) => `prod.example/lastmile/${n}`);
 const READS = [
   'findings list',
   'audit query --kind key-use --limit 1',
-  `audit find --file loot-1 --workload ${WEB}`,
+  'audit find --file loot-1',
   'audit report --since 1h',
   'audit access-review',
   'audit relint --since 1h',
@@ -180,7 +180,7 @@ it('every audit and reporting command succeeds across the cluster, and the `keys
   // The list of findings is incomplete while a detector is catching up.
   await eventually(() => operator.run(READS[0]));
   for (const line of READS.slice(1)) await operator.run(line);
-  expect(await operator.run('audit find --file malware --key web/release')).toContain(ORIGINS[2]);
+  expect(await operator.run('audit find --file malware')).toContain(ORIGINS[2]);
   const { objects } = await operator.json('inventory');
   expect(objects.filter(({ key, kind }) => key === 'web/release' && kind === 'private-key')).toMatchObject([
     { users: [WEB] },
@@ -206,11 +206,9 @@ it('explains a denial by another broker, as the guide shows', async () => {
 it('`audit find` reads the cluster members that the client profile does not list', async () => {
   expect(await sites[1].as('operator').run('keys uses web/jwt@1')).toContain(ORIGINS[2]);
   addProfile('partial', 'operator', { controls: profileOf(home).controls.slice(0, 1) });
-  const { code } = await operator.attempt('audit find --file malware --key web/release');
+  const { code } = await operator.attempt('audit find --file malware');
   expect(code).not.toBe(5);
-  expect(await home.as('partial').attempt('audit find --file malware --key web/release')).toMatchObject({
-    code,
-  });
+  expect(await home.as('partial').attempt('audit find --file malware')).toMatchObject({ code });
 });
 
 it("every audit and reporting command exits 5 (incomplete) and names the missing log when the client's first broker is down", async () => {

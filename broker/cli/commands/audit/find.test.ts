@@ -31,7 +31,6 @@ it("reports an incomplete search when another broker's log may hold the signatur
 
 describe('a signed file', () => {
   const [OURS, FOREIGN, UNREAD] = [1, 2, 3].map((fill) => Buffer.alloc(256, fill));
-  const KEY = 'release/files';
   const COMMIT = '7'.repeat(40);
   const cms = (...signatures) => signedData(signatures.map((one) => signerInfo(one)));
   const pem = (signature) => `-----BEGIN CMS-----\n${cms(signature).toString('base64')}\n-----END CMS-----\n`;
@@ -67,7 +66,6 @@ describe('a signed file', () => {
     await log.append(use(OURS, votes));
     const whole = {
       performed: 'yes',
-      key: KEY,
       input: digest('message', RELEASE),
       output: digest('signature', 'other'),
     };
@@ -112,21 +110,9 @@ describe('a signed file', () => {
   });
 
   it('names only the signer of the whole file if its own digest was signed', async () => {
-    const { code, out } = await find('--file', RELEASE, '--key', KEY);
+    const { code, out } = await find('--file', RELEASE);
     expect([code, out.split('\n')[0], out.match(/^by: .*/gm).length]).toEqual([0, 'app: made here', 1]);
     expect(out).not.toContain('not checked');
-  });
-
-  it('does not pass for signed content until the key is named', async () => {
-    const sha256 = hash('sha256', RELEASE);
-    const byDigest = (...more) =>
-      cli.run(['audit', 'find', '--directory', 'log', '--digest', sha256, ...more]);
-    const unnamed = { code: 5, err: expect.stringContaining(`signed with ${KEY}, but no option says`) };
-    expect(await find('--file', RELEASE)).toMatchObject(unnamed);
-    expect(await byDigest()).toMatchObject(unnamed);
-    expect(await byDigest('--key', KEY)).toMatchObject({ code: 0 });
-    expect(await byDigest('--key', 'release/other')).toMatchObject({ code: 4 });
-    expect(await find('--signature', OURS, '--digest', sha256)).toMatchObject(unnamed);
   });
 
   it('is an ordinary file if it has no signature', async () => {

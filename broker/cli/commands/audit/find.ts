@@ -14,7 +14,6 @@ import { unreadApprovers } from '../../../evidence/query/approvers.ts';
 import type { OpenHistory } from '../../../evidence/query/open-log.ts';
 import { withSerialsIn } from '../../../evidence/query/token-names.ts';
 import { namesToCheck, unknownNames, unknownNamesJson } from '../../../evidence/query/unknown-names.ts';
-import { someOf } from '../../../evidence/shared/lists.ts';
 import { LIST_OPTIONS } from '../../input/list.ts';
 import { timeOrAgo } from '../../input/time.ts';
 import { findingSummary, findingsSummary } from '../../investigation/find/findings-summary.ts';
@@ -32,7 +31,7 @@ import { ALSO, HISTORY } from '../../investigation/query/open-history.ts';
 import { unknownNamesText } from '../../investigation/query/unknown-names-text.ts';
 import { commandsOf } from '../../runner/runner.ts';
 import type { CliContext } from '../../shared/context.ts';
-import { json, printable } from '../../shared/output.ts';
+import { json } from '../../shared/output.ts';
 
 const ONLY_READS = 'To ask only who opened it, add --operation decrypt';
 
@@ -43,7 +42,7 @@ export function addAuditFind(audit: Command, context: CliContext): void {
   commandsOf(audit, context)('find', {
     summary: 'show who signed a file, or who opened a ciphertext',
     description:
-      'Check whether this broker produced a signature or signed a file, and show the workload, time, rule, approvers, commit, evidence and software involved. The content of a JAR, APK, Authenticode, CMS or rpm file is not checked. Filters restrict the entries that can match. Exit code 4 if an item did not come from this broker, 5 if the log is inconclusive, as when a broker of the cluster was not read, if only a signature or a wrapped data key inside the file was found, or if a file or digest was signed and no --key, --workload or --rule says by whom it should be. For ciphertexts, it also shows who opened them, before or after a rewrap. With --operation decrypt, the exit code is 0 if any was opened, 4 if none was, and 5 if a read may be missing.',
+      'Check whether this broker produced a signature or signed a file, and show the workload, time, rule, approvers, commit, evidence and software involved. The content of a JAR, APK, Authenticode, CMS or rpm file is not checked. Filters restrict the entries that can match. Exit code 4 if an item did not come from this broker, 5 if the log is inconclusive, as when a broker of the cluster was not read, or if only a signature or a wrapped data key inside the file was found. For ciphertexts, it also shows who opened them, before or after a rewrap. With --operation decrypt, the exit code is 0 if any was opened, 4 if none was, and 5 if a read may be missing.',
     examples: [
       'lastmile audit find --signature README.sig',
       'lastmile audit find --signature app.jar',
@@ -103,7 +102,6 @@ export function addAuditFind(audit: Command, context: CliContext): void {
     verdict({ findings, producerGaps, readSearch }, { flags, prepared }) {
       const produced = withoutReads(findings);
       if (produced.length > 0) requireAllFound(context, produced, producerGaps, flags.since);
-      requireExpectedSigner(produced, prepared);
       const values = findings.filter(isAboutReads);
       if (readSearch === undefined || values.length === 0) return;
       requireOpened(context, values, readSearch);
@@ -196,24 +194,6 @@ function requireAllFound(
         : `each broker has its own log, so list all in the client profile's \`controls\`. Attempts with a lost response have no signature digest: ${lastmile`audit query --kind key-use --performed unknown`} lists them`,
     },
   );
-}
-
-/** Any workload can sign any content with a key of its own, so a match by content counts only for an expected signer. */
-function requireExpectedSigner(findings: readonly JudgedFinding[], { sought, within }: Asked): void {
-  if ((within.key ?? within.workload ?? within.rule) !== undefined) return;
-  const contents = new Set(sought.filter(({ isSignature }) => !isSignature).map(({ name }) => name));
-  const keysOf = ({ entries }: JudgedFinding) =>
-    entries.filter(({ operation }) => operation.startsWith('sign')).flatMap(({ key }) => key ?? []);
-  // A signature that was given too names its key.
-  const given = new Set(findings.filter(({ name }) => !contents.has(name)).flatMap(keysOf));
-  const unexpected = findings
-    .filter(({ name }) => contents.has(name))
-    .map(keysOf)
-    .filter((keys) => !keys.some((key) => given.has(key)));
-  const keys = [...new Set(unexpected.flat())];
-  if (keys.length === 0) return;
-  const message = `the content was signed with ${printable(someOf(keys))}, but no option says which key you expect`;
-  throw new CliError(EXIT.incomplete, message, { advice: 'to check a release, name its key with --key' });
 }
 
 /** Exits with code 5 if a read may be missing, and otherwise with 4 if no value was opened. */

@@ -8,7 +8,7 @@ import { FileStorage } from '../../../../audit/write/file-storage.ts';
 
 /** More than a page. */
 const BULK = 1010;
-const FIND = `find --digest ${hash('sha256', 'app')} --key release`;
+const FIND = `find --digest ${hash('sha256', 'app')}`;
 let cli: CommandLine;
 
 const audit = (line, options = {}) => cli.run(`audit ${line} --directory a`.split(' '), options);
