@@ -72,6 +72,15 @@ async function copyBatch(targets: ReadonlyMap<number, number>): Promise<boolean>
   return (await cp([...OPTIONS, ...sources, '/dev/fd/'], inherited.slice(3))) === undefined;
 }
 
+/** Gives an open file the new name `path`. Node's `link` cannot follow /dev/fd. @returns false if that fails */
+export async function linkOpenFile(file: FileHandle, path: string): Promise<boolean> {
+  const args = ['--link', '--dereference', '--no-target-directory', '--', '/dev/fd/3', path];
+  return await cp(args, [file.fd]).then(
+    (problem) => problem === undefined,
+    () => false,
+  );
+}
+
 /** @param descriptors the child's, from 3 on @returns the error output, or undefined on success */
 async function cp(
   args: readonly string[],

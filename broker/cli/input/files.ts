@@ -26,9 +26,11 @@ import { readBytes, readBytesSync } from '../../common/text/read-file.ts';
 import type { CliContext } from '../shared/context.ts';
 import { printable, write } from '../shared/output.ts';
 import { cannotWrite, descriptorOf, temporaryIn } from '../shared/output-target.ts';
-import { copyAttributes } from './file-attributes.ts';
+import { copyAttributes, linkOpenFile } from './file-attributes.ts';
 
 const OWNER_ONLY = 0o600;
+/** Linux's flag, which Node does not name. */
+const O_TMPFILE = 0o20000000 | constants.O_DIRECTORY;
 
 /** @param file a path, or `-` or undefined for standard input */
 export function openInput(context: CliContext, file: string | undefined): ByteSource {
@@ -177,8 +179,9 @@ async function writeRegular(
   const isForeign = old?.uid !== process.geteuid?.();
   // With an ACL, the group bits are its mask.
   const mayKeep = old !== undefined && (mode !== OWNER_ONLY || (!isForeign && (old.mode & 0o077) === 0));
-  return await withTemporary(path, old ? OWNER_ONLY : mode, async (staged, temporary) => {
-    const size = await writeAll(staged, content);
+  // Only a stream can keep the command waiting with part of a secret on the disk.
+  const stage = mode === OWNER_ONLY && Symbol.asyncIterator in content ? withSecretStaged : withStaged;
+  return await stage(path, old ? OWNER_ONLY : mode, content, async (staged, temporary, size) => {
     let isLossy = old !== undefined && (old.nlink > 1 || (!mayKeep && isForeign));
     if (mayKeep) {
       try {
@@ -366,6 +369,32 @@ async function withTemporary<T>(
   using unfinished = new UnfinishedFiles();
   await using handle = await unfinished.create(temporary, () => open(temporary, 'wx+', mode));
   return await use(handle, temporary).finally(() => rmSync(temporary, { force: true }));
+}
+
+type StagedUse<T> = (staged: FileHandle, temporary: string, size: number) => Promise<T>;
+
+/** Like `withTemporary`, with `content` in the file. */
+function withStaged<T>(path: string, mode: number, content: Content, use: StagedUse<T>): Promise<T> {
+  return withTemporary(path, mode, async (file, temporary) => use(file, temporary, await writeAll(file, content)));
+}
+
+/** Like `withStaged`, but the file has no name until it is complete, so that SIGKILL or a power loss leaves nothing. */
+async function withSecretStaged<T>(path: string, mode: number, content: Content, use: StagedUse<T>): Promise<T> {
+  await using file = await uninterrupted(() => openUnnamed(dirname(path), mode));
+  if (file === undefined) return await withStaged(path, mode, content, use);
+  const size = await writeAll(file, content);
+  await file.sync();
+  const temporary = temporaryIn(dirname(path));
+  using unfinished = new UnfinishedFiles();
+  const isLinked = await unfinished.create(temporary, () => linkOpenFile(file, temporary));
+  if (!isLinked) return await withStaged(path, mode, descriptorChunks(file.fd, 0), use);
+  return await use(file, temporary, size).finally(() => rmSync(temporary, { force: true }));
+}
+
+/** Returns undefined if the system or the file system has no `O_TMPFILE`. */
+async function openUnnamed(directory: string, mode: number): Promise<FileHandle | undefined> {
+  if (process.platform !== 'linux') return undefined;
+  return await open(directory, O_TMPFILE | constants.O_RDWR, mode).catch(() => undefined);
 }
 
 /** Copies `from`, from `start` to its end, to the offset `at` of `to`. */

@@ -2,7 +2,7 @@
 
 import { type ChildProcess, spawn } from 'node:child_process';
 import { once } from 'node:events';
-import { existsSync, mkdtempSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
+import { existsSync, mkdtempSync, readdirSync, readFileSync, readlinkSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { afterAll, afterEach, beforeAll, beforeEach, expect, it } from 'vitest';
 import { MAIN, type RunningInstance, runLastmile, startInstance } from '../../fakes/instance/instance.ts';
@@ -38,15 +38,24 @@ async function start(line: string): Promise<NodeJS.Signals | null> {
   return signal;
 }
 
-it.each(['SIGINT', 'SIGTERM', 'SIGHUP', 'SIGQUIT'] as const)(
-  '`decrypt --out` removes its plaintext on %s, and keeps the old file',
+/** Returns the start of each file in `work` that the command has open, including a file without a name. */
+function openContents(): string[] {
+  const descriptors = `/proc/${child.pid}/fd`;
+  return readdirSync(descriptors)
+    .map((fd) => join(descriptors, fd))
+    .filter((link) => readlinkSync(link).startsWith(work))
+    .map((link) => readFileSync(link, 'utf8').slice(0, 13));
+}
+
+it.each(['SIGINT', 'SIGTERM', 'SIGHUP', 'SIGQUIT', 'SIGKILL'] as const)(
+  '`decrypt --out` leaves no plaintext on %s, and keeps the old file',
   async (signal) => {
     writeFileSync(join(work, 'cards'), 'old');
     const ended = start('decrypt payments/data - --out cards --as payments --timeout 60');
     await new Promise((resolve) => child.stdin.write(envelope.subarray(0, 300_000), resolve));
     const contents = () =>
       readdirSync(work).map((name) => readFileSync(join(work, name), 'utf8').slice(0, 13));
-    await expect.poll(contents, EVENTUALLY).toContain('a card number');
+    await expect.poll(openContents, EVENTUALLY).toContain('a card number');
     child.kill(signal);
     expect(await ended).toBe(signal);
     expect(contents()).toEqual(['old']);
