@@ -106,6 +106,8 @@ export class KeyAdministration {
   readonly #preferences: TokenPreferences;
   #isSweeping = false;
   readonly #work = new SerialWork();
+  /** Throws if the broker may not take in a key that existed before. */
+  beforeImport: () => void = () => undefined;
 
   /** `logKey` names the checkpoint signing key. `onLogKey` is awaited after that key is created or bound. */
   constructor(
@@ -204,6 +206,7 @@ export class KeyAdministration {
   ): Promise<KeyVersion> {
     return this.#serialize(async () => {
       this.#shared?.requireNoneAbsent();
+      this.beforeImport();
       const { name, number, purpose } = request;
       if (this.#catalog.find(name, number) !== undefined) {
         throw new Failure('CONFLICT', `${name}#${number} exists already`, { because: 'key-state' });
@@ -492,6 +495,7 @@ export class KeyAdministration {
   async #importKey(options: ImportKeyOptions, recheck?: () => void): Promise<KeyVersion> {
     const { source } = options;
     const { token, request, given } = this.#checkImport(options);
+    this.beforeImport();
     let unwrapped: NewObject | undefined;
     try {
       let attributes: ObjectAttributes;

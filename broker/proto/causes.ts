@@ -30,6 +30,7 @@ export const CAUSES = {
   'setting-conflict': 'The configuration or the policy is invalid, or rules out this change.',
   'policy-unavailable': 'The broker has no readable copy of the policy that the request needs.',
   'policy-superseded': 'A recovered broker waits for an operator to choose its policy.',
+  'recovery-unfinished': 'The broker lost data, and an operator has yet to finish its recovery.',
   'upgrade-refused': 'The upgrade, rollback or drain did not proceed, and the running broker still serves.',
   'data-at-risk':
     'The change could strand data, keys or credentials, and the request does not accept that exact loss.',

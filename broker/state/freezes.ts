@@ -23,6 +23,9 @@ export const FREEZE_KINDS = [
 ] as const;
 export type FreezeKind = (typeof FREEZE_KINDS)[number] | typeof CUT_OFF;
 
+/** The subject of the `rule` freeze with which a restore stops all key use. It is a rule id, so that every release can lift it. */
+export const ALL_AFTER_RESTORE = 'all-after-restore';
+
 const NO_CUT_OFFS: readonly CutOff[] = [];
 
 /** The author of an anomaly detector's freeze, and the start of its reason. */

@@ -88,6 +88,7 @@ describe.runIf(IS_ROOT)('certificates that are renewed by hand (needs root)', { 
     await runbook.follow('Prepare the host');
     const restored = await site.run(runbook.take('1.', { ' --entries audit.jsonl': '' }));
     await runbook.next('2.', { NEW_ORIGIN: /^origin: +(\S+)/m.exec(restored)?.[1] ?? '' });
+    await runbook.follow('3.');
     await runbook.next('8.');
     await expectDue();
   });

@@ -157,6 +157,7 @@ it('after a restore, the reports give no all-clear without the old log, and list
     config.anomaly_detection = { signals: { 'decryption-spike': 'off' } };
   });
   await site.start();
+  await operator.run('unfreeze rule all-after-restore --reason journey');
   await eventually(async () =>
     expect(await operator.json('tokens list')).toMatchObject([{ state: 'ready' }]),
   );

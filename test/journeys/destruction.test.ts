@@ -148,6 +148,7 @@ it('refuses to destroy the version after a restore, even if the gap is accepted'
     audit.origin = /^origin: +(\S+)/m.exec(restored)[1];
   });
   await start();
+  await operator.run('unfreeze rule all-after-restore --reason journey');
   await operator.run(advised('audit accept-gap', (await operator.attempt('audit query')).err));
   await operator.run('audit query');
   expect(await operator.attempt(DESTROY)).toMatchObject({

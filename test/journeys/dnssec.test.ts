@@ -137,6 +137,7 @@ it('Knot rolls its zone-signing key through restarts, a lost broker and a restor
     config.audit.origin = origin;
   });
   await office.start();
+  await operator.run('unfreeze rule all-after-restore --reason journey');
   expect(await poolKeysIn('spent', office)).toEqual(unused);
   await knot.restart();
   expect(await knot.sign()).toBe(tags.at(-1));

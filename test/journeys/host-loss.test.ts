@@ -58,7 +58,8 @@ test.runIf(IS_ROOT)(
     await runbook.follow('Prepare the host');
     const restored = await host.run(runbook.take('1.', { ' --entries audit.jsonl': '' }));
     await runbook.next('2.', { NEW_ORIGIN: /^origin: +(\S+)/m.exec(restored)?.[1] ?? '' });
-    for (const step of ['3.', '7.', '8.']) await runbook.next(step);
+    await runbook.follow('3.');
+    for (const step of ['7.', '8.']) await runbook.next(step);
 
     await host.reboot();
     await host.run(`${SIGN}; systemctl start lastmile-backup; lastmile status --certificates`);

@@ -284,6 +284,7 @@ it('migrated data still decrypts and Kubernetes service account tokens stay vali
     audit.origin = /^origin: +(\S+)/m.exec(restored)![1];
   });
   await site.start();
+  await operator.run('unfreeze rule all-after-restore --reason journey');
   await eventually(async () =>
     expect(await operator.json('tokens list')).toMatchObject([{ state: 'ready' }]),
   );

@@ -131,6 +131,7 @@ it('goes on after a restore that loses three days of renewals', async () => {
     audit.origin = /^origin: +(\S+)/m.exec(restored)[1];
   });
   await deployment.start();
+  await broker.run('unfreeze rule all-after-restore --reason journey');
   await serviceSigns();
   await runUntil(200);
 });

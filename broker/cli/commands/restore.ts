@@ -13,6 +13,7 @@ import { addOptions } from '../shared/options.ts';
 import { fields, json, printable, write } from '../shared/output.ts';
 import { supersededFileField } from '../shared/superseded-file.ts';
 import { rejectUnusedOptions } from '../shared/unused-options.ts';
+import { ALL_AFTER_RESTORE } from '../../state/freezes.ts';
 
 interface Flags {
   readonly reason: string;
@@ -32,7 +33,7 @@ export function addRestore(program: Command, context: CliContext): void {
   const command = program
     .command('restore')
     .description(
-      "Restore the state from a backup, and start a new audit log that names the old one as its predecessor. Key uses since the backup are unknown, so approvals are voided, budgets are exhausted, rules with guards are frozen, AES keys can only decrypt until they are rotated, and a key whose tokens have a newer version is held. Run it as the broker's user, with the broker stopped. See docs/guides/backup-restore.md.",
+      "Restore the state from a backup, and start a new audit log that names the old one as its predecessor. Workloads are refused until you have repeated the freezes and revocations that the backup lacks. Key uses since the backup are unknown, so approvals are voided, budgets are exhausted, rules with guards are frozen, AES keys can only decrypt until they are rotated, and a key whose tokens have a newer version is held. Run it as the broker's user, with the broker stopped. See docs/guides/backup-restore.md.",
     )
     .argument('[backup]', `a directory created by ${commandName('backup create')}`)
     .requiredOption('--reason <text>', 'reason, recorded in the audit log')
@@ -107,7 +108,7 @@ export function addRestore(program: Command, context: CliContext): void {
 }
 
 function discardText({ origin, leafIndex, history, dataId, spentPoolKeys }: DiscardReport): string {
-  const repairs = `, repeat all freezes and revocations before workloads connect, and use ${commandName('keys import')} for each key: see docs/runbooks/machine-lost.md`;
+  const repairs = `, repeat all freezes and revocations, use ${commandName('keys import')} for each key, and follow ${lastmile`status`}: see docs/runbooks/machine-lost.md`;
   return fields([
     ['history', `${history}, in entry ${leafIndex} of ${origin}`],
     ['data_id', dataId],
@@ -156,7 +157,7 @@ function stepsAfter(origin: string, done: NonNullable<RestoreReport['newLog']>):
   const where = (names: readonly string[] | string, step: string) => (names.length === 0 ? [] : [step]);
   return [
     `Set audit.origin to ${origin} in lastmile.yaml, and start the broker.`,
-    'Before workloads connect, repeat any freezes, key retirements, revocations and policy changes from after the last known entry or in the entries not read. The broker has no record of them.',
+    `Repeat any freezes, key retirements, revocations and policy changes from after the last known entry or in the entries not read. The broker has no record of them, so it refuses workloads until you run ${lastmile`unfreeze rule ${ALL_AFTER_RESTORE} --reason '…'`}.`,
     ...where(
       done.lostPolicy,
       `The policy ${done.lostPolicy} was activated last, but its text is missing: apply it again.`,

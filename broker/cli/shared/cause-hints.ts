@@ -31,6 +31,7 @@ export const CAUSE_HINTS: Readonly<Record<Cause, string>> = {
   'setting-conflict': `change the request, or have an operator correct the setting; ${commandName('config check')} and ${commandName('policy check')} validate an edited file`,
   'policy-unavailable': `use another broker if there is one; an operator can check this broker's policy with ${STATUS}`,
   'policy-superseded': `an operator finds the commands with ${STATUS}`,
+  'recovery-unfinished': `an operator finds the remaining steps with ${STATUS}`,
   'upgrade-refused': 'remove the obstacle, and then repeat the command: see docs/guides/upgrade.md',
   'data-at-risk':
     'first move or replace what would be stranded, or wait until it expires; accept a loss only if you no longer need what is lost',

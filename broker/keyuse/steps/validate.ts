@@ -7,6 +7,7 @@ import { staleReplicaFailure } from '../../state/cluster/freshness.ts';
 import { allowedOperations } from '../key-checks.ts';
 import { type RefusalHandler, Refused, throwRefusal, type Use } from '../use.ts';
 import type { StepParts } from './parts.ts';
+import { ALL_AFTER_RESTORE } from '../../state/freezes.ts';
 
 /** Operations that take no key name, because they cover every key that the caller may use. */
 const KEYLESS_OPERATIONS: ReadonlySet<string | undefined> = new Set(['list-keys', 'watch-keys']);
@@ -34,6 +35,7 @@ export function validateRequest(
   if (identity !== undefined) onRefusal(new Refused(use, identity));
   if (parts.freshness?.isBeyondGrace() === true) onRefusal(new Refused(use, staleReplicaFailure()));
   if (parts.isPolicySuperseded?.() === true) onRefusal(new Refused(use, supersededPolicyFailure()));
+  if (parts.freezes.rules.has(ALL_AFTER_RESTORE)) onRefusal(new Refused(use, unconfirmedRestoreFailure()));
   const dating = checkDates(parts, use);
   if (dating !== undefined) onRefusal(new Refused(use, dating));
   const { failure } = parts.audit;
@@ -71,6 +73,14 @@ function supersededPolicyFailure(): Failure {
     'STATE_UNAVAILABLE',
     'this broker was recovered, and waits for an operator to choose its policy',
     { because: 'policy-superseded', metadata: { policy: 'superseded' } },
+  );
+}
+
+function unconfirmedRestoreFailure(): Failure {
+  return new Failure(
+    'STATE_UNAVAILABLE',
+    'this broker was restored, and waits for an operator to repeat the freezes and revocations that were lost',
+    { because: 'recovery-unfinished' },
   );
 }
 

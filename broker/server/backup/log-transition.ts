@@ -53,6 +53,7 @@ import { BUNDLE_ENTRY } from '../reload/bundle-auditor.ts';
 import { labelsOf } from '../wiring/state-recovery.ts';
 import { type OldEntry, type OldLog, oldEntries } from './old-log.ts';
 import type { PolicyFileReport, RestoreRestrictions } from './reports.ts';
+import { freezeAllRules } from '../recovery/restore-freeze.ts';
 
 export interface LogTransition {
   readonly restricted: RestoreRestrictions;
@@ -114,6 +115,7 @@ export async function transitionToNewLog(
       ...exhaustAllowances(store, lifetimeAllowancesOf(terms, used), next.at),
       ...pauseAutomaticWork(store),
     };
+    freezeAllRules(store, next.at);
     new PolicyRows(store).settle(policy);
     restores.stopEncrypting();
     restores.leaveLog();

@@ -49,6 +49,7 @@ import type { RestoreOptions, RestoreReport } from './reports.ts';
 import { restoreSealedPins } from './sealed-pins.ts';
 import { withRestoreTarget } from './target.ts';
 import { damagedBackupError, requireValidLog, verifyBackup } from './verify.ts';
+import { freezeEntry } from '../recovery/freezes.ts';
 
 const MAX_REASON_BYTES = 256;
 /** Number of gaps listed in the audit entry. All gaps are counted. */
@@ -192,16 +193,8 @@ async function beginLog(restoreContext: RestoreContext, origin: string): Promise
 /** Returns entries for the active policy, freezes and trust bundles, so that the new log is self-contained. */
 function initialEntries(store: StateStore, { policy, bundles }: LogTransition): readonly EntryDraft[] {
   const own = { subject: LOG_SUBJECT, decision: 'allow', performed: 'yes' } as const;
-  const freezes = new FreezeRows(store).all().map(
-    ({ kind, subject, reason, by, since }): EntryDraft => ({
-      ...own,
-      kind: 'freeze',
-      operation: 'Admin.Freeze',
-      detail: { what: kind, whom: subject, why: reason, by, since },
-    }),
-  );
   const drafts = [
-    ...freezes,
+    ...new FreezeRows(store).all().map(freezeEntry),
     ...[...bundles].map(
       ([credential, detail]): EntryDraft => ({ ...own, ...BUNDLE_ENTRY, credential, detail }),
     ),

@@ -4,6 +4,7 @@ import type { Entry } from '../../audit/entry/entry-format.ts';
 import type { FreezeRow, FreezeRows } from '../../state/tables/freeze-rows.ts';
 import type { Replayer, StateDifferences } from './differences.ts';
 import { Restrictions } from './restrictions.ts';
+import type { EntryDraft } from '../../audit/entry/entry.ts';
 
 export class FreezeReplay implements Replayer {
   readonly #rows: Pick<FreezeRows, 'all' | 'put'>;
@@ -47,6 +48,17 @@ export class FreezeReplay implements Replayer {
 }
 
 /** A restore repeats each freeze in the new log as the broker's own entry, which names the original author. */
+export function freezeEntry({ kind, subject, reason, by, since }: FreezeRow): EntryDraft {
+  return {
+    subject: 'lastmile',
+    decision: 'allow',
+    performed: 'yes',
+    kind: 'freeze',
+    operation: 'Admin.Freeze',
+    detail: { what: kind, whom: subject, why: reason, by, since },
+  };
+}
+
 function authorshipOf({ subject, time, detail }: Entry): Pick<FreezeRow, 'by' | 'since'> {
   const own = { by: subject, since: time };
   if (subject !== 'lastmile') return own;

@@ -149,6 +149,16 @@ export class MissingHistory {
     await this.#search;
   }
 
+  /** An earlier key would serve without its freezes, budgets and guards. @throws Failure until an operator has decided */
+  beforeImport(): void {
+    if (this.#record?.history !== 'missing' || this.#record.onlyLog) return;
+    throw new Failure(
+      'CONFLICT',
+      `this broker started without data, but ${this.#record.why}: mount or restore the data, or discard the history, before you import a key`,
+      { because: 'recovery-unfinished' },
+    );
+  }
+
   /** Await this before counting a guess. @throws if the key may need a lock that is not stored */
   async beforeGuess(key: string): Promise<void> {
     if (this.#record !== undefined) return await this.#lock(key, this.#record);

@@ -5,6 +5,7 @@ import { dataIdAlarms } from '../recovery/data-id.ts';
 import type { ClusterStatus } from '../status/cluster-status.ts';
 import { isIncidentOpen, rejectedChangeAlarms, removedWriterAlarms } from '../status/member-alarms.ts';
 import type { BrokerComponents } from './parts.ts';
+import { restoreFreezeAlarms } from '../recovery/restore-freeze.ts';
 
 export function clusterAlarms(parts: BrokerComponents, cluster: ClusterStatus | undefined): Alarm[] {
   const found = [cluster, parts.clusterPolicy, parts.versionSkew].flatMap((source) => source?.alarms() ?? []);
@@ -22,7 +23,7 @@ export function stateAlarms(parts: BrokerComponents): Alarm[] {
   const { enforcement, state, history, configuration, dataId } = parts;
   // Pinning a directory whose history is missing would lock out the right one.
   const ofData = history.isAlerting ? history.alarms() : dataIdAlarms(configuration.current, dataId);
-  return [...enforcement.clock.alarms(), ...state.alarms(), ...ofData];
+  return [...enforcement.clock.alarms(), ...restoreFreezeAlarms(parts.freezes), ...state.alarms(), ...ofData];
 }
 
 export async function repairAlarms(parts: BrokerComponents): Promise<Alarm[]> {

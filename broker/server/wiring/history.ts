@@ -32,6 +32,7 @@ export async function openHistory(parts: HistoryParts): Promise<MissingHistory> 
     log,
   });
   enforcement.enforcer.guesses.beforeGuess = (key) => history.beforeGuess(key);
+  onTokens.administration.beforeImport = () => history.beforeImport();
   catalog.follow((key) => void history.lockKeys(key));
   policy.follow(() => void history.lockKeys());
   await history.lockKeys();

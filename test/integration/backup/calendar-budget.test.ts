@@ -33,6 +33,7 @@ it('a bridged month serves what remains, with no warning and no posture failure'
   const report = await lastmile('restore early --reason test');
   await editYaml(instance, (yaml) => yaml.setIn(['audit', 'origin'], /^origin: +(\S+)/m.exec(report)[1]));
   instance = await serveInstance({ parent: join(directory, '..'), directory });
+  await lastmile('unfreeze rule all-after-restore --reason test');
 
   const [, end] = /count was lost; [^"]*wait until (\S+) /.exec(await lastmile('status --json'));
   const bridged =

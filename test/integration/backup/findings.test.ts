@@ -110,6 +110,7 @@ test('a restore into a new audit log keeps anomaly detection and its freezes, an
   const { origin } = JSON.parse(await done('restore backup --reason drill --json'));
   await editYaml(instance, (yaml) => yaml.setIn(['audit', 'origin'], origin));
   instance = await instance.serveAgain();
+  await done('unfreeze rule all-after-restore --reason test');
   expect(await listed()).toMatchObject({
     code: 5,
     state: 'learning',

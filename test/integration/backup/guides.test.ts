@@ -213,7 +213,6 @@ it("restores into an audit log with a new origin, which records the old log's or
     why: 'machine lost, INC-77',
     predecessor: { origin: ORIGIN, checkpoint },
   });
-  expect((await sign(KEY)).log.origin).toBe(origin);
   expect(await listNumber(restored!)).toBeGreaterThan(before.number);
 });
 
@@ -231,9 +230,18 @@ it('audit queries for a period before a restore from backup exit with code 5 (in
   }
 });
 
+it('a restored broker refuses workloads, even after a restart, until an operator has repeated the lost changes', async () => {
+  await restored!.end();
+  await start();
+  expect(await refusal(sign(KEY))).toMatchObject({ reason: 'STATE_UNAVAILABLE' });
+  const alarms = async () => (await status(admin)).alarms;
+  await expectRemedy('restore-unconfirmed', alarms, () => runbook.follow('3.'));
+  expect((await sign(KEY)).log.origin).toBe(origin);
+});
+
 it('a restore keeps freezes and policy governance, voids approvals, treats budgets as spent, and makes AES keys decrypt-only', async () => {
   expect(
-    (await runbook.next('3.'))
+    (await typed(restored!, 'freezes'))
       .split('\n')
       .filter((line) => line.startsWith('workload'))
       .sort(),

@@ -20,7 +20,7 @@ keys:
 const QUERY = 'audit query --since 30d --kind key-use';
 const DISCARD = 'restore --discard-history --reason test';
 
-it('a broker without its data alerts and keeps records locked, or refuses to start if the data is pinned', async () => {
+it('a broker without its data alerts, imports no key and keeps records locked, or refuses to start if the data is pinned', async () => {
   let instance = await startInstance({ prepare: (own) => endPolicyWith(own, POLICY) });
   onTestFinished(() => instance.stop());
   const { directory } = instance;
@@ -42,10 +42,9 @@ it('a broker without its data alerts and keeps records locked, or refuses to sta
     await using client = await workload(instance, 'payments');
     return await client.recover({ key, record, passcode: '1234' });
   }
-  async function expectLockAndGap() {
+  async function expectLock() {
     await lastmile(`keys import ${KEY} --label ${key}#1`);
     await expect(recover()).rejects.toThrow('counters were lost');
-    expect(await lastmile(QUERY, 5)).toContain('may be lost');
   }
   const id = readFileSync(join(directory, 'state/data-id'), 'utf8').trim();
   await lastmile('backup create early');
@@ -58,7 +57,9 @@ it('a broker without its data alerts and keeps records locked, or refuses to sta
   await instance.end();
   await start();
   expect(await lastmile('status')).toContain('history is missing');
-  await expectLockAndGap();
+  expect(await lastmile(`keys import ${KEY} --label ${key}#1`, 1)).toContain('started without data');
+  expect(await lastmile(`keys unknown ${key} --adopt --reason test`, 1)).toContain('started without data');
+  expect(await lastmile(QUERY, 5)).toContain('may be lost');
   await lastmile('policy simulate policy.yaml', 5);
   const alarms = async () => JSON.parse(await lastmile('status --json')).alarms;
   await expectRemedy('history-missing', alarms, async (alarm) => {
@@ -68,6 +69,7 @@ it('a broker without its data alerts and keeps records locked, or refuses to sta
     await lastmile(`${QUERY} --directory audit`);
     await start();
   });
+  await expectLock();
   await instance.end();
 
   loseData();
@@ -84,7 +86,10 @@ it('a broker without its data alerts and keeps records locked, or refuses to sta
   await lastmile(DISCARD);
   await start();
   expect(await lastmile('status')).not.toContain('history is missing');
-  await expectLockAndGap();
+  await expect(recover()).rejects.toMatchObject({ reason: 'STATE_UNAVAILABLE' });
+  await lastmile('unfreeze rule all-after-restore --reason test');
+  await expectLock();
+  expect(await lastmile(QUERY, 5)).toContain('may be lost');
   const policy = join(directory, 'policy.yaml');
   writeFileSync(policy, readFileSync(policy, 'utf8').replace('maxDecryptions: 1', '$&, decryptionEpoch: 2'));
   await lastmile('policy reload');

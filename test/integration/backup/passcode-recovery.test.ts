@@ -45,6 +45,7 @@ it('restoring a backup older than all passcode guesses locks passcode-protected 
   expect(report).toMatch(/budgets spent: +maxDecryptions of recovery\n.*`decryptionEpoch`/s);
   await editYaml(instance, (yaml) => yaml.setIn(['audit', 'origin'], /^origin: +(\S+)/m.exec(report)[1]));
   instance = await serveInstance({ parent: join(directory, '..'), directory });
+  await lastmile('unfreeze rule all-after-restore --reason test');
   await using after = await workload(instance, 'payments');
   await expect(after.recover(correct)).rejects.toThrow('counters were lost');
 

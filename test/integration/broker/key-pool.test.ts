@@ -77,6 +77,7 @@ it('fills a pool, reports its claims, and spends its unclaimed keys in a restore
   expect(report).toMatch(/pool keys spent: +2\n.*keys pool fill/s);
   await editYaml(instance, (yaml) => yaml.setIn(['audit', 'origin'], /^origin: +(\S+)/m.exec(report)?.[1]));
   instance = await serveInstance({ parent: join(directory, '..'), directory });
+  await lastmile('unfreeze rule all-after-restore --reason test');
 
   await using after = await workload(instance, 'payments');
   await after.sign({ key, version, message });
@@ -112,6 +113,7 @@ it.each([
   const origin = /^origin: +(\S+)/m.exec(await lastmile(recovery))?.[1];
   if (origin !== undefined) await editYaml(instance, (yaml) => yaml.setIn(['audit', 'origin'], origin));
   instance = await serveInstance({ parent: join(directory, '..'), directory });
+  await lastmile('unfreeze rule all-after-restore --reason test');
 
   await lastmile('keys pool fill dns --algorithm ES256 --size 1');
   expect(await claimedPublicKey()).not.toBe(lost);
@@ -132,6 +134,7 @@ it('spends the unclaimed keys of a broker whose missing history is discarded', a
 
   expect(await lastmile('restore --discard-history --reason test')).toMatch(/pool keys spent: +2\n/);
   instance = await serveInstance({ parent: join(directory, '..'), directory });
+  await lastmile('unfreeze rule all-after-restore --reason test');
   await using client = await workload(instance, 'payments');
   await expect(client.claimKey(ES256)).rejects.toThrow('has no unused ES256 key');
 });

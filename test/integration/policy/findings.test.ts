@@ -229,6 +229,7 @@ it('a restore keeps the policy, and compares an edited file with it', async () =
   await editYaml(instance, (yaml) => yaml.setIn(['audit', 'origin'], /^origin: +(\S+)/m.exec(report)[1]));
   await expect(restartWith(withRule(active, flawedRule('new-flaw')))).rejects.toThrow('`new-flaw`');
   await restartWith(withRule(active, soundRule('restored')));
+  await succeeds('unfreeze rule all-after-restore --reason test');
   await expectService();
   expect(await alarms()).toHaveLength(2);
 });

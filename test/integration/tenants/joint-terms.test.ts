@@ -106,5 +106,6 @@ it('still needs both after a restore, whose new log must not look like an older 
   const report = await lastmile('restore early --reason test');
   await editYaml(instance, (yaml) => yaml.setIn(['audit', 'origin'], /^origin: +(\S+)/m.exec(report)[1]));
   instance = await serveInstance({ parent: join(directory, '..'), directory });
+  await lastmile('unfreeze rule all-after-restore --reason test');
   await expectBothVotes();
 });

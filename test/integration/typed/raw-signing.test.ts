@@ -82,6 +82,7 @@ it('is refused after the restore of a backup that predates the signature, into a
   await editYaml(instance, (yaml) => yaml.setIn(['audit', 'origin'], /^origin: +(\S+)/m.exec(report)[1]));
   writeFileSync(at('policy.yaml'), policy);
   instance = await serveInstance({ parent: at('..'), directory: instance.directory });
+  await lastmile('unfreeze rule all-after-restore --reason test');
   await expectOnlyTypedKeyClosed();
 });
 

@@ -151,6 +151,7 @@ export class Cluster implements Deployment {
       audit.origin = /^origin: +(\S+)/m.exec(restored)![1];
     });
     await this.#startBroker(home);
+    await operate(home).run('unfreeze rule all-after-restore --reason journey');
   }
 
   async verifyLogs() {

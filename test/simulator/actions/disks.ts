@@ -113,6 +113,8 @@ export const BACKUPS: Actions = {
       host,
       others.map((other) => ({ host: other, isLost: true })),
     );
+    // The model expects the changes after the backup to be lost, so this operator repeats none.
+    await world.change(host, 'unfreeze rule all-after-restore');
     return true;
   }),
 

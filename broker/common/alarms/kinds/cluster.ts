@@ -269,6 +269,11 @@ export const CLUSTER_ALARMS = {
     cause: 'The recovery at a start needed pruned entries that the archive lacks.',
     ends: 'An operator repeats the lost restrictions and restarts the broker.',
   },
+  'restore-unconfirmed': {
+    severity: 'critical',
+    cause: 'A restored state may lack freezes and revocations, so every workload is refused.',
+    ends: 'An operator repeats them, and runs `unfreeze rule all-after-restore`.',
+  },
   'restore-encryption-disabled': {
     severity: 'critical',
     about: 'keys',
