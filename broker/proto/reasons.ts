@@ -81,7 +81,7 @@ export const REASONS = [
   'AUDIT_UNAVAILABLE',
   /** The audit log is shorter than its signed checkpoint. The broker serves nothing until an operator acts. */
   'AUDIT_INCONSISTENT',
-  /** A cluster's state cannot change now, its replica is too stale for the rule, or a recovery left a superseded policy. */
+  /** A cluster's state cannot change now, its replica is too stale for the rule, or its recovery is unfinished. */
   'STATE_UNAVAILABLE',
   /** The caller's deadline passed. */
   'DEADLINE_EXCEEDED',

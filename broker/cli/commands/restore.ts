@@ -5,6 +5,7 @@ import type { Command } from 'commander';
 import { commandName, lastmile } from '../../base/command-hint.ts';
 import { CliError, EXIT } from '../../common/errors/cli-error.ts';
 import type { DiscardReport, RestoreReport } from '../../server/backup/reports.ts';
+import { ALL_AFTER_RESTORE } from '../../state/freezes.ts';
 import { readVerifierKeys, verifierKeyOptions } from '../input/verifier-key.ts';
 import { instanceOption, jsonOption } from '../shared/common-options.ts';
 import type { CliContext } from '../shared/context.ts';
@@ -13,7 +14,6 @@ import { addOptions } from '../shared/options.ts';
 import { fields, json, printable, write } from '../shared/output.ts';
 import { supersededFileField } from '../shared/superseded-file.ts';
 import { rejectUnusedOptions } from '../shared/unused-options.ts';
-import { ALL_AFTER_RESTORE } from '../../state/freezes.ts';
 
 interface Flags {
   readonly reason: string;

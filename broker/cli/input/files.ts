@@ -375,11 +375,18 @@ type StagedUse<T> = (staged: FileHandle, temporary: string, size: number) => Pro
 
 /** Like `withTemporary`, with `content` in the file. */
 function withStaged<T>(path: string, mode: number, content: Content, use: StagedUse<T>): Promise<T> {
-  return withTemporary(path, mode, async (file, temporary) => use(file, temporary, await writeAll(file, content)));
+  return withTemporary(path, mode, async (file, temporary) =>
+    use(file, temporary, await writeAll(file, content)),
+  );
 }
 
 /** Like `withStaged`, but the file has no name until it is complete, so that SIGKILL or a power loss leaves nothing. */
-async function withSecretStaged<T>(path: string, mode: number, content: Content, use: StagedUse<T>): Promise<T> {
+async function withSecretStaged<T>(
+  path: string,
+  mode: number,
+  content: Content,
+  use: StagedUse<T>,
+): Promise<T> {
   await using file = await uninterrupted(() => openUnnamed(dirname(path), mode));
   if (file === undefined) return await withStaged(path, mode, content, use);
   const size = await writeAll(file, content);

@@ -59,7 +59,13 @@ export const SUSPECTS = {
   }),
   auditStopped: { ids: ['log-unwritable', 'log-inconsistent'] },
   stateUnusable: {
-    ids: ['cluster-grace-exceeded', 'cluster-replica-stale', 'cluster-not-synchronised', 'policy-superseded', 'restore-unconfirmed'],
+    ids: [
+      'cluster-grace-exceeded',
+      'cluster-replica-stale',
+      'cluster-not-synchronised',
+      'policy-superseded',
+      'restore-unconfirmed',
+    ],
   },
   deviceGone: (serial: string): Suspect => ({ ids: ['device-gone'], name: serial }),
   memberDown: (origin: string): Suspect => ({ ids: [...MEMBER_ABSENT, ...MEMBER_DOWN], name: origin }),

@@ -4,10 +4,10 @@ import { isKeyName } from '../../../policy/names/key-name.ts';
 import { auditFailure } from '../../audit/entry/audit-failure.ts';
 import { denied, Failure } from '../../common/errors/failure.ts';
 import { staleReplicaFailure } from '../../state/cluster/freshness.ts';
+import { ALL_AFTER_RESTORE } from '../../state/freezes.ts';
 import { allowedOperations } from '../key-checks.ts';
 import { type RefusalHandler, Refused, throwRefusal, type Use } from '../use.ts';
 import type { StepParts } from './parts.ts';
-import { ALL_AFTER_RESTORE } from '../../state/freezes.ts';
 
 /** Operations that take no key name, because they cover every key that the caller may use. */
 const KEYLESS_OPERATIONS: ReadonlySet<string | undefined> = new Set(['list-keys', 'watch-keys']);

@@ -21,14 +21,14 @@ import { RecoveryHold } from '../policy/recovery-hold.ts';
 import { requireWritableData } from '../preconditions.ts';
 import { assignDataId, dataIdMismatch, hasState } from '../recovery/data-id.ts';
 import { loadValidPolicy } from '../recovery/exhaust.ts';
+import { freezeEntry } from '../recovery/freezes.ts';
 import { appendHistory, epochsOf, readHistory } from '../recovery/missing-history.ts';
+import { freezeAllRules } from '../recovery/restore-freeze.ts';
 import { claimLogFormat } from '../upgrade/log-format.ts';
 import { markIfNew, requireState } from '../wiring/missing-data.ts';
 import { openSignedLog } from '../wiring/signed-log.ts';
 import type { DiscardOptions, DiscardReport } from './reports.ts';
 import { requireOwnedDirectory } from './target.ts';
-import { freezeEntry } from '../recovery/freezes.ts';
-import { freezeAllRules } from '../recovery/restore-freeze.ts';
 
 const MAX_REASON_BYTES = 256;
 
@@ -67,7 +67,8 @@ export async function discardHistory({
   // A cluster's journal still has the shared state.
   const hasLostState = !isNothingLost && config.cluster === undefined;
   const spent = spendPoolKeys(store, hasLostState);
-  if (hasLostState) await signedLog.audit.append(freezeEntry(freezeAllRules(store, new Date().toISOString())));
+  if (hasLostState)
+    await signedLog.audit.append(freezeEntry(freezeAllRules(store, new Date().toISOString())));
   const history = isNothingLost ? 'nothing-lost' : 'discarded';
   const epochs = before?.epochs ?? epochsOf(keys.flatMap(({ guessLimit }) => guessLimit ?? []));
   const { leafIndex } = await appendHistory(signedLog.audit, { ...before, history, why: reason, epochs });

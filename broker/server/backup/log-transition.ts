@@ -48,12 +48,12 @@ import {
   ruleOf,
 } from '../recovery/exhaust.ts';
 import { clusterPolicyIn, holdSupersededPolicies, LoggedPolicies } from '../recovery/policies.ts';
+import { freezeAllRules } from '../recovery/restore-freeze.ts';
 import { replayersOf } from '../recovery/state-replay.ts';
 import { BUNDLE_ENTRY } from '../reload/bundle-auditor.ts';
 import { labelsOf } from '../wiring/state-recovery.ts';
 import { type OldEntry, type OldLog, oldEntries } from './old-log.ts';
 import type { PolicyFileReport, RestoreRestrictions } from './reports.ts';
-import { freezeAllRules } from '../recovery/restore-freeze.ts';
 
 export interface LogTransition {
   readonly restricted: RestoreRestrictions;

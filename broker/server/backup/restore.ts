@@ -34,6 +34,7 @@ import { RestoreRows } from '../../state/tables/restore-rows.ts';
 import { type LastmileConfig, loadConfig } from '../config/config.ts';
 import { becomeServiceUser } from '../config/service-user.ts';
 import { requireWritableData } from '../preconditions.ts';
+import { freezeEntry } from '../recovery/freezes.ts';
 import { holdSupersededPolicies, LoggedPolicies } from '../recovery/policies.ts';
 import { RESTORE_ENTRY, requireOwnLog } from '../recovery/restored.ts';
 import { sha256OfFile } from '../recovery/snapshots.ts';
@@ -49,7 +50,6 @@ import type { RestoreOptions, RestoreReport } from './reports.ts';
 import { restoreSealedPins } from './sealed-pins.ts';
 import { withRestoreTarget } from './target.ts';
 import { damagedBackupError, requireValidLog, verifyBackup } from './verify.ts';
-import { freezeEntry } from '../recovery/freezes.ts';
 
 const MAX_REASON_BYTES = 256;
 /** Number of gaps listed in the audit entry. All gaps are counted. */

@@ -1,10 +1,10 @@
 /** Restores freezes from the audit log, including their authors, because a tenant can lift its own. */
 
+import type { EntryDraft } from '../../audit/entry/entry.ts';
 import type { Entry } from '../../audit/entry/entry-format.ts';
 import type { FreezeRow, FreezeRows } from '../../state/tables/freeze-rows.ts';
 import type { Replayer, StateDifferences } from './differences.ts';
 import { Restrictions } from './restrictions.ts';
-import type { EntryDraft } from '../../audit/entry/entry.ts';
 
 export class FreezeReplay implements Replayer {
   readonly #rows: Pick<FreezeRows, 'all' | 'put'>;

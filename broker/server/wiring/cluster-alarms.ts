@@ -2,10 +2,10 @@
 
 import type { Alarm } from '../../common/alarms/alarm.ts';
 import { dataIdAlarms } from '../recovery/data-id.ts';
+import { restoreFreezeAlarms } from '../recovery/restore-freeze.ts';
 import type { ClusterStatus } from '../status/cluster-status.ts';
 import { isIncidentOpen, rejectedChangeAlarms, removedWriterAlarms } from '../status/member-alarms.ts';
 import type { BrokerComponents } from './parts.ts';
-import { restoreFreezeAlarms } from '../recovery/restore-freeze.ts';
 
 export function clusterAlarms(parts: BrokerComponents, cluster: ClusterStatus | undefined): Alarm[] {
   const found = [cluster, parts.clusterPolicy, parts.versionSkew].flatMap((source) => source?.alarms() ?? []);
