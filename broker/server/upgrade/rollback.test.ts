@@ -1,12 +1,12 @@
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { afterEach, beforeEach, expect, it, onTestFinished } from 'vitest';
+import { afterEach, beforeEach, expect, it, onTestFinished, vi } from 'vitest';
 import { STATE_SCHEMA, StateStore } from '../../state/sqlite/database.ts';
 import { BudgetRows } from '../../state/tables/budget-rows.ts';
 import { historyRows } from '../../state/tables/count-history.ts';
 import { claimLogFormat } from './log-format.ts';
-import { RollbackTarget, rollbackBlocker } from './rollback.ts';
+import { parsedOnce, RollbackTarget, rollbackBlocker } from './rollback.ts';
 
 let logDirectory: string;
 beforeEach(async () => {
@@ -57,4 +57,18 @@ it('leaves no rejection unhandled if the state database fails', async () => {
   const data = { store, catalog: { all: () => [] }, activePolicy: async () => undefined };
   // Vitest fails the run on an unhandled rejection.
   await expect(new RollbackTarget({ features: [] }).problems('warns', data)).rejects.toThrow();
+});
+
+it('parses each active policy once for all polls, and again after a failure', async () => {
+  let hash = 'first';
+  const parse = vi.fn(async (parsed: string) => ({ parsed }) as never);
+  const activePolicy = parsedOnce(() => hash, parse);
+  await Promise.all([activePolicy(), activePolicy()]);
+  expect(await activePolicy()).toEqual({ parsed: 'first' });
+  expect(parse).toHaveBeenCalledOnce();
+
+  hash = 'second';
+  parse.mockRejectedValueOnce(new Error('EIO'));
+  await expect(activePolicy()).rejects.toThrow('EIO');
+  expect(await activePolicy()).toEqual({ parsed: 'second' });
 });

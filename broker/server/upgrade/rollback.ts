@@ -21,6 +21,26 @@ export function offeredFeatures(): Offer['features'] {
   return announcedNames();
 }
 
+/**
+ * Parses each active policy once. `lastmile upgrade` asks for the rollback's problems five times a second, and parses
+ * that outlasted its deadline would pile up until none finished in time.
+ */
+export function parsedOnce(
+  activeHash: () => string,
+  parse: (hash: string) => ReturnType<StoredData['activePolicy']>,
+): StoredData['activePolicy'] {
+  let last: { readonly hash: string; readonly policy: ReturnType<typeof parse> } | undefined;
+  return async () => {
+    const hash = activeHash();
+    if (last?.hash !== hash) last = { hash, policy: parse(hash) };
+    const own = last;
+    const policy = await own.policy.catch(() => undefined);
+    // A text that is missing or unreadable may return.
+    if (policy === undefined && last === own) last = undefined;
+    return await own.policy;
+  };
+}
+
 /** The build that this one replaced. */
 export class RollbackTarget {
   readonly #lacking: readonly Capability[];

@@ -68,6 +68,7 @@ import { RefusedHandshakes } from '../status/refused-handshakes.ts';
 import { RefusedWorkloads } from '../status/refused-workloads/refused-workloads.ts';
 import { notServingReasons } from '../status/serving.ts';
 import { claimLogFormat } from '../upgrade/log-format.ts';
+import { parsedOnce } from '../upgrade/rollback.ts';
 import { adoptionParts } from './adoption.ts';
 import { addressCheck } from './anomalies.ts';
 import { approvalService } from './approvals.ts';
@@ -391,10 +392,13 @@ async function openServices(storage: Storage) {
     control.storedData = {
       store,
       catalog,
-      activePolicy: async () => {
-        const bytes = await policy.read(policy.current.hash);
-        return bytes && (await readPolicy({ bytes, options: { isInForce: true }, before: undefined })).loaded;
-      },
+      activePolicy: parsedOnce(
+        () => policy.current.hash,
+        async (hash) => {
+          const bytes = await policy.read(hash);
+          return bytes && (await readPolicy({ bytes, options: { isInForce: true }, before: undefined })).loaded;
+        },
+      ),
     };
   }
   const counting = { ...onTokens, configuration, audit, catalog, pagesAndEgress, firstLeaf, log };
