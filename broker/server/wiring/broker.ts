@@ -396,7 +396,9 @@ async function openServices(storage: Storage) {
         () => policy.current.hash,
         async (hash) => {
           const bytes = await policy.read(hash);
-          return bytes && (await readPolicy({ bytes, options: { isInForce: true }, before: undefined })).loaded;
+          return (
+            bytes && (await readPolicy({ bytes, options: { isInForce: true }, before: undefined })).loaded
+          );
         },
       ),
     };

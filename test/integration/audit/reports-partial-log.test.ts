@@ -147,7 +147,8 @@ it('after a restore into a new audit log, reports are marked incomplete unless -
   expect(impact).toMatchObject([{ uses: 0 }, { uses: 1 }]);
   const { totals, accessChanges } = await report('audit report --since 7d --also ./old-audit');
   expect(totals.uses).toBe(1);
-  expect(accessChanges.filter(({ kind }) => kind === 'freeze')).toHaveLength(1);
+  // The second freeze is the restore's own.
+  expect(accessChanges.filter(({ kind }) => kind === 'freeze')).toHaveLength(2);
 
   const restored = (await report('audit query --operation log.restore', 5)).entries[0].entry.time;
   const before = `audit access-review --key payments/jwt --at ${new Date(Date.parse(restored) - 1).toISOString()}`;
