@@ -94,5 +94,6 @@ it("refuses workloads under the backup's policy if the log shows a later one, un
   const [, keep = ''] =
     /the active policy is the right one.*?lastmile (policy activate .*?'…')/s.exec(status) ?? [];
   await run(...keep.split(' '));
+  await run('unfreeze', 'rule', 'all-after-restore', '--reason', 'test');
   expect(await sign()).toMatchObject({ code: 0 });
 });
