@@ -63,10 +63,7 @@ export async function followUp(
       (await client.admin('ListTokens', {})).tokens.find(({ name }) => name === token)?.serial || token;
     for (const one of all) {
       one.match = await findMatch({ history, serialOf }, one.kind, one.subject, one.credentialKeys);
-    }
-    for (const one of all) {
-      if (one.match)
-        one.match = await withMistyping({ ...opened, history }, one.kind, one.subject, one.match);
+      one.match = await withMistyping({ ...opened, history }, one.kind, one.subject, one.match);
     }
     for (const one of keyless()) {
       const text = await firstIn(history, (log) => sharedKeyWarning(log, one.subject));
