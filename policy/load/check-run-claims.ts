@@ -5,6 +5,7 @@ import type { EvidenceSource } from '../names/identity-facts.ts';
 import type { Approver } from '../quorum.ts';
 import { seatsMet } from '../rule/seats.ts';
 import type { Report } from '../source/report.ts';
+import type { YamlPath } from '../source/source.ts';
 import { quoteSource } from '../source/source-issue.ts';
 import { checkStatementLinks } from './check-statement-links.ts';
 import type { ApproverDirectory } from './load-quorum.ts';
@@ -42,18 +43,12 @@ export function checkRunClaims(
     const { bind = [], covers, groups: of } = rule.dynamic.quorum;
     const at = ['rules', rule.index, 'quorum'];
     const binds = (claim: string): boolean => bind.some((name) => name.split(':').at(-1) === claim);
-    for (const name of bind.filter((one) => recorded?.includes(one) === false)) {
-      report.refuseIfNew(
-        ['unrecorded-bind', rule.id, name],
-        [...at, 'bind'],
-        `no token issuer or hardware source records the claim ${quoteSource(name)}: ${RECORD_HINT}`,
-      );
-    }
-    for (const name of PER_ATTEMPT.filter(binds))
-      report.warn(
-        [...at, 'bind'],
-        `\`${name}\` changes with each attempt, so a retried job needs a new approval`,
-      );
+    refuseUnrecorded(
+      rule,
+      bind.filter((one) => recorded?.includes(one) === false),
+      report,
+    );
+    warnOfAttempts(PER_ATTEMPT.filter(binds), [...at, 'bind'], report);
     checkStatementLinks(rule, report);
     const toBind = claimsToBind(rule, sources);
     const linked = approvers
@@ -62,13 +57,30 @@ export function checkRunClaims(
     if (toBind !== undefined || bind.some((name) => mayBeOfToken(name, sources))) {
       checkLinkedToken(rule, linked, report);
     }
-    if (toBind !== undefined) checkSoleVoters(rule, { approvers, groups }, report);
-    if (toBind === undefined || rule.bindsNothing || RUN_IDENTIFYING.some(binds)) continue;
+    if (toBind === undefined) continue;
+    checkSoleVoters(rule, { approvers, groups }, report);
+    if (rule.bindsNothing || RUN_IDENTIFYING.some(binds)) continue;
     report.refuseIfNew(
       [covers === 'rule' ? 'unbound-grant' : 'unbound-approval', rule.id],
       at,
       `another CI run, of any commit, can use an approval of \`${rule.id}\`: set \`bind: [${toBind.join(', ')}]\`, or \`bind: none\` if you mean that`,
     );
+  }
+}
+
+function refuseUnrecorded({ id, index }: LoadedRule, claims: readonly string[], report: Report): void {
+  for (const name of claims) {
+    report.refuseIfNew(
+      ['unrecorded-bind', id, name],
+      ['rules', index, 'quorum', 'bind'],
+      `no token issuer or hardware source records the claim ${quoteSource(name)}: ${RECORD_HINT}`,
+    );
+  }
+}
+
+function warnOfAttempts(claims: readonly string[], path: YamlPath, report: Report): void {
+  for (const name of claims) {
+    report.warn(path, `\`${name}\` changes with each attempt, so a retried job needs a new approval`);
   }
 }
 
