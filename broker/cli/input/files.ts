@@ -179,17 +179,13 @@ async function writeRegular(
   const isForeign = old?.uid !== process.geteuid?.();
   // With an ACL, the group bits are its mask.
   const mayKeep = old !== undefined && (mode !== OWNER_ONLY || (!isForeign && (old.mode & 0o077) === 0));
-  // Only a stream can keep the command waiting with part of a secret on the disk.
-  const stage = mode === OWNER_ONLY && Symbol.asyncIterator in content ? withSecretStaged : withStaged;
+  const why = mayKeep ? 'it could not be written in place' : 'other users could read it';
+  const stage = stagingFor(content, mode);
   return await stage(path, old ? OWNER_ONLY : mode, content, async (staged, temporary, size) => {
     let isLossy = old !== undefined && (old.nlink > 1 || (!mayKeep && isForeign));
     if (mayKeep) {
-      try {
-        await using source = await open(path);
-        await copyAttributes(source, staged, old.mode & 0o777);
-      } catch {
-        isLossy = true;
-      }
+      const isCopied = await keepAttributes(path, old, staged);
+      isLossy ||= !isCopied;
       // Stopping halfway would leave neither the old content nor the new.
       if (isLossy && (await uninterrupted(() => overwrite(path, old, staged, size)))) return size;
       if (isLossy) await staged.chmod(old.mode & 0o777);
@@ -198,12 +194,20 @@ async function writeRegular(
     // The old content is gone after the rename, so the new content must be durable first.
     await staged.sync();
     await install(staged, temporary, path, mode);
-    if (isLossy) {
-      const why = mayKeep ? 'it could not be written in place' : 'other users could read it';
-      await warn(`replaced by a new file without its hard links, owner or ACL, because ${why}`);
-    }
+    if (isLossy) await warn(`replaced by a new file without its hard links, owner or ACL, because ${why}`);
     return size;
   });
+}
+
+/** @returns false if `staged` cannot get every attribute of the file at `path` */
+async function keepAttributes(path: string, old: Stats, staged: FileHandle): Promise<boolean> {
+  try {
+    await using source = await open(path);
+    await copyAttributes(source, staged, old.mode & 0o777);
+    return true;
+  } catch {
+    return false;
+  }
 }
 
 /** Renames `temporary` to `path`. A file that is mounted on its own, as in a container, is overwritten instead. */
@@ -369,6 +373,11 @@ async function withTemporary<T>(
   using unfinished = new UnfinishedFiles();
   await using handle = await unfinished.create(temporary, () => open(temporary, 'wx+', mode));
   return await use(handle, temporary).finally(() => rmSync(temporary, { force: true }));
+}
+
+/** Only a stream can keep the command waiting with part of a secret on the disk. */
+function stagingFor(content: Content, mode: number): typeof withStaged {
+  return mode === OWNER_ONLY && Symbol.asyncIterator in content ? withSecretStaged : withStaged;
 }
 
 type StagedUse<T> = (staged: FileHandle, temporary: string, size: number) => Promise<T>;

@@ -67,8 +67,8 @@ export async function discardHistory({
   // A cluster's journal still has the shared state.
   const hasLostState = !isNothingLost && config.cluster === undefined;
   const spent = spendPoolKeys(store, hasLostState);
-  if (hasLostState)
-    await signedLog.audit.append(freezeEntry(freezeAllRules(store, new Date().toISOString())));
+  const at = new Date().toISOString();
+  if (hasLostState) await signedLog.audit.append(freezeEntry(freezeAllRules(store, at)));
   const history = isNothingLost ? 'nothing-lost' : 'discarded';
   const epochs = before?.epochs ?? epochsOf(keys.flatMap(({ guessLimit }) => guessLimit ?? []));
   const { leafIndex } = await appendHistory(signedLog.audit, { ...before, history, why: reason, epochs });
