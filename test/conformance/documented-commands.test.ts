@@ -29,11 +29,14 @@ const TOP: ReadonlySet<string> = new Set(VERBS.map(({ path }) => path.split(' ')
 /** A row of the changelog's table of removed names starts with what is gone. */
 const GONE_TABLE = /^ *\| Gone \|.*\n(?: *\|.*\n)+/gm;
 const FIRST_CELL = /^ *\|[^|]*/gm;
+/** The CLI reference generates these from the commands' definitions, with placeholders for the values. */
+const USAGE_LINE = /^Usage: `.*`$/gm;
 
 /** Returns the commands in inline code that start with `lastmile` or contain an option. */
 function namedIn(markdown: string): readonly string[] {
   const prose = markdown
     .replace(CODE_BLOCK, '')
+    .replace(USAGE_LINE, '')
     .replace(GONE_TABLE, (table) => table.replace(FIRST_CELL, ''));
   return [...prose.matchAll(/`([^`]+)`/g)]
     .map((match) => match[1]!.replaceAll(/\s+/g, ' '))
