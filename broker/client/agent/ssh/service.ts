@@ -7,7 +7,7 @@ import { type Agent, describeError } from '../core/agent.ts';
 import type { Service } from '../core/service.ts';
 import { type Settings, UsageError } from '../core/settings.ts';
 import { listIdentities, type SshIdentity, signAs } from './identities.ts';
-import { parseRequest, SshRequestError } from './messages.ts';
+import { parseRequest, type SignRequest, SshRequestError } from './messages.ts';
 
 const FAILURE = Buffer.of(5);
 const IDENTITIES_ANSWER = Buffer.of(12);
@@ -81,24 +81,25 @@ async function converse(agent: Agent, socket: Socket): Promise<void> {
 function responder(agent: Agent, signal: AbortSignal): (message: Buffer) => Promise<Buffer> {
   // This only maps public keys to versions. The broker still decides on each signature.
   let identities: readonly SshIdentity[] = [];
+  const sign = async (request: SignRequest): Promise<Buffer> => {
+    const isAsked = ({ blob }: SshIdentity): boolean => blob.equals(request.blob);
+    if (!identities.some(isAsked)) identities = await listIdentities(agent, signal);
+    const identity = identities.find(isAsked);
+    if (identity === undefined) {
+      throw new SshRequestError('cannot sign: the public key is not one of those that `ssh-add -L` lists');
+    }
+    return Buffer.concat([SIGN_RESPONSE, sshString(await signAs(agent, identity, request, signal))]);
+  };
   // `ssh` reports forwarding before it relays the server's first byte. The server could sign any data with every key.
   let isForwarded = false;
   return async (message) => {
     try {
       const request = parseRequest(message);
       isForwarded ||= request.type === 'forward';
-      if (isForwarded)
+      if (isForwarded) {
         throw new SshRequestError('refused a forwarded request: use `ssh -J` instead of `ssh -A`');
-      if (request.type === 'sign') {
-        const isAsked = ({ blob }: SshIdentity): boolean => blob.equals(request.blob);
-        if (!identities.some(isAsked)) identities = await listIdentities(agent, signal);
-        const identity = identities.find(isAsked);
-        if (identity === undefined)
-          throw new SshRequestError(
-            'cannot sign: the public key is not one of those that `ssh-add -L` lists',
-          );
-        return Buffer.concat([SIGN_RESPONSE, sshString(await signAs(agent, identity, request, signal))]);
       }
+      if (request.type === 'sign') return await sign(request);
       // ssh tries to bind every session and continues without it, so this is not worth a log line.
       if (request.type === 'bind') return FAILURE;
       identities = await listIdentities(agent, signal);

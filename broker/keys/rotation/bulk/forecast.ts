@@ -157,14 +157,11 @@ function outlookOf(
   known: ForecastSources,
 ): KeyForecast {
   const { name: key } = version;
-  if (known.isWallet(version)) {
-    const why = `a secp256k1 key, whose rotation changes a wallet's address: ${lastmile`keys rotate KEY --reason '…'`}`;
-    return { version, outlook: 'left-out', why };
-  }
   const now = known.clock.now();
   let request: ReturnType<typeof requestFor>;
   let rotation: RotationRow;
   try {
+    refuseWallet(version, known);
     request = requestFor(key);
     rotation = planRotation(request, now, known, known.rotations().of(key));
   } catch (error) {
@@ -194,6 +191,12 @@ function outlookOf(
     outlook,
     why: [...people, ...waits, ...placementNotes(version, request)].join('; '),
   };
+}
+
+function refuseWallet(version: KeyVersion, { isWallet }: ForecastSources): void {
+  if (!isWallet(version)) return;
+  const why = `a secp256k1 key, whose rotation changes a wallet's address: ${lastmile`keys rotate KEY --reason '…'`}`;
+  throw new Failure('REQUEST_INVALID', why);
 }
 
 function placementNotes(version: KeyVersion, { changes = {} }: RotationRequest): readonly string[] {
