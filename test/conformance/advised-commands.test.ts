@@ -21,7 +21,8 @@ const OF_PLATFORMS: Readonly<Record<string, RegExp>> = {
   // V8's flags.
   'broker/cli/code-cache/cached-bundle.ts': /^--(no-)?lazy$/,
   'broker/cli/commands/audit/reconcile/yubihsm/shell.ts': /^--(authkey|password|action|opt-name|outformat)$/,
-  'broker/cli/input/file-attributes.ts': /^--(attributes-only|(no-)?preserve)$/,
+  'broker/cli/input/file-attributes.ts':
+    /^--(attributes-only|(no-)?preserve|link|dereference|no-target-directory)$/,
   'broker/cli/commands/init/container.ts':
     /^--(detach|restart|stop-timeout|read-only|tmpfs|mount|ulimit|security-opt|cap-(add|drop)|volume|publish|device|group-add)$/,
   'broker/cli/commands/init/production-files.ts': /^--(reuid|regid|groups|no-new-privs)$/,
