@@ -155,8 +155,9 @@ describe('SIGHUP', () => {
 
     await writeFile(behind, original);
     process.kill(instance.pid, 'SIGHUP');
-    const now = await untilStatus(admin, ({ policyHash }) => policyHash === hashOf(original));
-    expect(now.policyRefusal).toBe('');
+    // The refusal ends last, once the reload has stored its result.
+    const now = await untilStatus(admin, ({ policyRefusal }) => policyRefusal === '');
+    expect(now.policyHash).toBe(hashOf(original));
     expect(now.warnings.join()).not.toContain('policy file');
     expect(now.processes.find(({ role }) => role === 'broker')!.pid).toBe(instance.pid);
     expect(await refusal(billing.sign(SIGN))).toMatchObject({ reason: 'POLICY_DENIED' });
