@@ -7,7 +7,6 @@ import { type ComposedPolicy, composePolicy, tenantFileName } from '../tenants/c
 import { splitPolicy } from '../tenants/parts.ts';
 import { refuseLostCounts } from './carry.ts';
 import { reachesFurther } from './finding-reach.ts';
-import { refuseFragileGovernance } from './fragile-governance.ts';
 import {
   type LoadedPolicy,
   loadWithFindings,
@@ -29,11 +28,7 @@ export interface PolicyComparison {
 }
 
 /** The checks that need both policies. Each gets two valid ones, and refuses the change with `report.refuse`. */
-const CHANGE_CHECKS: readonly ((change: PolicyComparison) => void)[] = [
-  refuseNewOverlaps,
-  refuseLostCounts,
-  refuseFragileGovernance,
-];
+const CHANGE_CHECKS: readonly ((change: PolicyComparison) => void)[] = [refuseNewOverlaps, refuseLostCounts];
 
 /** A file can have too many findings of these kinds to list. Once it has one, one of `CHANGE_CHECKS` finds the new ones. */
 const KINDS_WITH_CHANGE_CHECK: ReadonlySet<string | undefined> = new Set(['overlap']);

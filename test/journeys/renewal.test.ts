@@ -6,7 +6,6 @@
 import { hash, X509Certificate } from 'node:crypto';
 import { existsSync, mkdirSync, statSync } from 'node:fs';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
-import { spareKey } from '../fakes/approvals/spare-key.ts';
 import { commandsOf, expectAlarm, expectRemedy } from '../fakes/monitoring/alarms.ts';
 import { Driver } from './clients/driver.ts';
 import { keepSigning } from './clients/load.ts';
@@ -321,10 +320,7 @@ it("needs one restart under governance, and ends a removed workload's renewals b
   await add('first');
   await add('second');
   await broker.site.run("ssh-keygen -q -t ed25519 -N '' -f lead");
-  const keys = [
-    { method: 'sshsig', publicKey: broker.site.read('lead.pub').toString().trim() },
-    spareKey('lead'),
-  ];
+  const keys = [{ method: 'sshsig', publicKey: broker.site.read('lead.pub').toString().trim() }];
   broker.site.editPolicy((policy) => {
     policy.approvers = [{ id: 'lead', spiffeId: spiffeId('lead'), keys }];
     policy.groups = { leads: ['lead'] };

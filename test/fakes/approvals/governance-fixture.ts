@@ -15,7 +15,6 @@ import { StateStore } from '../../../broker/state/sqlite/database.ts';
 import { asPort } from '../../../broker/state/sqlite/port.ts';
 import { PolicyRows, type PolicyStore } from '../../../broker/state/tables/policy-rows.ts';
 import { FakePolicyLog } from '../policy/fake-policy-log.ts';
-import { spareKey } from './spare-key.ts';
 
 export const ALICE = 'spiffe://example.org/human/alice';
 export const BOB = 'spiffe://example.org/human/bob';
@@ -29,7 +28,7 @@ approvers:
 ${['anna', 'ben']
   .map(
     (id, i) => `  - id: ${id}
-    keys: [{ method: jws, publicKey: '{"kty":"OKP","crv":"Ed25519","x":"${KEYS[i]}"}' }, ${JSON.stringify(spareKey(id))}]
+    keys: [{ method: jws, publicKey: '{"kty":"OKP","crv":"Ed25519","x":"${KEYS[i]}"}' }]
     spiffeId: spiffe://example.org/human/${id}
 `,
   )

@@ -24,7 +24,6 @@ import type { ApprovalRow, ApprovalVoteRow } from '../../../broker/state/tables/
 import { PolicyCursorRows } from '../../../broker/state/tables/policy-cursor-rows.ts';
 import { PolicyRows } from '../../../broker/state/tables/policy-rows.ts';
 import { Person } from '../approvals/approval-fixture.ts';
-import { spareKey } from '../approvals/spare-key.ts';
 import { FakePolicyLog } from '../policy/fake-policy-log.ts';
 import { MemoryCluster, type MemoryMember, once } from './memory-cluster.ts';
 
@@ -36,7 +35,7 @@ export const APPROVERS: readonly Person[] = [new Person('anna'), new Person('ben
 export function signing(keys: readonly string[], isGoverned = false): string {
   return JSON.stringify({
     version: 1,
-    approvers: APPROVERS.map(({ id, key, spiffeId }) => ({ id, keys: [key, spareKey(id)], spiffeId })),
+    approvers: APPROVERS.map(({ id, key, spiffeId }) => ({ id, keys: [key], spiffeId })),
     groups: { security: APPROVERS.map(({ id }) => id) },
     ...(isGoverned ? { governance: { approvals: 2, of: 'security', within: '1d' } } : {}),
     rules: keys.map((key) => ({ id: key, workloads: [WORKLOAD], keys: [key], operations: ['sign'] })),

@@ -5,7 +5,6 @@ import { analysePolicy } from '../../../broker/server/policy/analyse-policy.ts';
 import { policyHash } from '../../../broker/server/policy/history.ts';
 import { proposePolicy } from '../../../broker/server/policy/policy-pipeline.ts';
 import { compileLoadedPolicy } from '../../../policy/decide/compile.ts';
-import { readActivePolicy, readPolicyChange } from '../../../policy/load/change.ts';
 import { loadPolicy } from '../../../policy/load/load.ts';
 import { People } from '../approvals/governance-fixture.ts';
 import { randomFrom } from '../runner/seed.ts';
@@ -146,11 +145,6 @@ function composed(parts): string {
   return `${platform}\n--- # tenant shop\n${textOf({ rules: ofTenant ? [rule] : [] })}\n`;
 }
 
-function isAccepted(before: string, after: string): boolean {
-  const active = readActivePolicy(Buffer.from(before), OPTIONS);
-  return readPolicyChange(Buffer.from(after), active, OPTIONS).loaded.issues.length === 0;
-}
-
 /** Yields pairs of valid policies that differ in up to three parts. The first of each has `governance`. */
 export function* policyChanges(seed: number): Generator<{ before: string; after: string }> {
   const random = randomFrom(seed);
@@ -167,7 +161,7 @@ export function* policyChanges(seed: number): Generator<{ before: string; after:
     }
     const before = composed(parts);
     const after = composed(next);
-    if (before === after || !isAccepted(before, after)) continue;
+    if (before === after || !isValid(after)) continue;
     yield { before, after };
     if (next.governance !== undefined) parts = next;
   }

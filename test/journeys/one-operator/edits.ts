@@ -58,8 +58,7 @@ export const WEAKENINGS: Readonly<Record<string, Edit>> = {
   'add a voter': (policy, means) => enrol(policy, means, 'engineering'),
   "replace a voter's key": (policy, { sshKey }) => (approver(policy, 'erin').keys[0].publicKey = sshKey),
   "replace a voter's identity": (policy) => (approver(policy, 'erin').spiffeId = spiffeId('human/mule')),
-  'add governance': (policy) =>
-    (policy.governance = { approvals: 1, of: ['security', 'engineering'], within: '1h' }),
+  'add governance': (policy) => (policy.governance = { approvals: 1, of: 'security', within: '1h' }),
   'let another workload sign': (policy) => put(policy, 'rules', freeRule('free', ORDERS)),
   'let it sign with any key': (policy) => put(policy, 'rules', freeRule('any', ORDERS, { keys: ['*/app'] })),
   'let it sign JWTs': (policy) => put(policy, 'rules', freeRule('jwt', ORDERS, { operations: ['sign-jwt'] })),

@@ -3,7 +3,6 @@
 import { expect, vi } from 'vitest';
 import { parse, stringify } from 'yaml';
 import { roleUsers } from '../../../hsm-adapters/processes/isolation.ts';
-import { spareKey } from '../../fakes/approvals/spare-key.ts';
 import { eventually, type Site, spiffeId } from '../harness/site.ts';
 import { softHsmToken } from '../harness/tokens.ts';
 import { DAY } from '../years/host-clock.ts';
@@ -117,7 +116,7 @@ export class Deployment {
 
   approver(id: string): object {
     const publicKey = this.site.read(`${id}.pub`).toString().trim();
-    return { id, spiffeId: spiffeId(id), keys: [{ method: 'sshsig', publicKey }, spareKey(id)] };
+    return { id, spiffeId: spiffeId(id), keys: [{ method: 'sshsig', publicKey }] };
   }
 
   async work(): Promise<void> {

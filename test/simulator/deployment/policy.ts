@@ -2,7 +2,6 @@
 
 import { generateKeyPairSync } from 'node:crypto';
 import { stringify } from 'yaml';
-import { spareKey } from '../../fakes/approvals/spare-key.ts';
 import { LONG_PERIOD_MAX } from '../model/long-periods.ts';
 import {
   BUILT,
@@ -345,7 +344,7 @@ export function policyText(choices: PolicyChoices): string {
     approvers: Object.entries({ ...APPROVERS, [LEAVER]: LEAVERS_KEYS }).map(([id, { publicKey }]) => ({
       id,
       spiffeId: idOf(id),
-      keys: [{ method: 'jws', publicKey: JSON.stringify(publicKey.export({ format: 'jwk' })) }, spareKey(id)],
+      keys: [{ method: 'jws', publicKey: JSON.stringify(publicKey.export({ format: 'jwk' })) }],
     })),
   };
   return `# revision ${revision}\n${stringify(policy, { aliasDuplicateObjects: false })}${TENANT_MARKER}${tenantText(choices)}`;

@@ -95,7 +95,7 @@ test('the walkthrough leads from the first-policy tutorial to a signature that a
 test('the CLI prints a working approval page link when a key creation or a policy change needs approval', async () => {
   const quorum = 'quorum: { approvals: 1, of: reviewers, within: 1h }';
   policyWith(`lifecycle: [{ id: roots, ${guardingOnlyYaml(['Admin.CreateKey'])}, keys: ["roots/*"], ${quorum} }]
-governance: { approvals: 1, of: [reviewers, security], within: 1h }\n`);
+governance: { approvals: 1, of: reviewers, within: 1h }\n`);
   expect(await guide.run('lastmile policy reload')).toMatchObject({ code: 0 });
   policyWith('# A change.\n', 'next.yaml');
   const proposed = await guide.run('lastmile policy propose .lastmile/next.yaml --reason test --json');
