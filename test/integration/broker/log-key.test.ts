@@ -85,7 +85,9 @@ it('a verifier that pinned the first log key can still verify the log after seve
     'key is retired',
   ]);
   expect(current()).toBe(await run('audit verifier-key'));
-  await run('audit verify --checkpoint kept\naudit show 1 --verifier-key @both.vkey');
+  await run(
+    'audit verify --verifier-key @current.vkey --checkpoint kept\naudit show 1 --verifier-key @both.vkey',
+  );
 
   // The backup knows neither version 3 nor 4, and has the retired versions in use.
   await instance.end('SIGKILL');
