@@ -102,8 +102,8 @@ describe('when the responder reaches only one broker, because the database is do
     await expectAll(thief, ALLOWED, 'the thief before the freeze');
     const since = new Date().toISOString();
     await logIn(thief, deployment);
-    for (const verb of ['freeze', 'unfreeze'])
-      await run(`${verb} workload ${spiffeId('exprot')} --reason INC-14`);
+    await run(`freeze workload ${spiffeId('exprot')} --reason INC-14`, 5);
+    await run(`unfreeze workload ${spiffeId('exprot')} --reason INC-14`);
     const ofLogin = `audit impact --workload ${LOGIN} --since ${since}`;
     const [{ serial }] = (await json(ofLogin)).logins;
 
