@@ -1,3 +1,4 @@
+// @module-tag slow
 /** Plays drawn slow-downs of all tokens, on devices that run one, a few or all calls at a time. */
 
 import { expect, it } from 'vitest';
