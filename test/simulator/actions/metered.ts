@@ -1,7 +1,7 @@
 /** Builds a request for each operation that a limit can cover. */
 
-import { generateKeyPairSync } from 'node:crypto';
-import { BUILT, KEYS, MANIFEST, POOL } from '../model/terms.ts';
+import { generateKeyPairSync, hash } from 'node:crypto';
+import { BUILT, KEYS, LISTED_FILES, POOL } from '../model/terms.ts';
 import type { Request } from '../world.ts';
 import type { Turn } from './action.ts';
 import { APPLICANT, produce, readingOf } from './data.ts';
@@ -53,6 +53,10 @@ export async function requestFor(
   const input = world.model.holdings.items.pop();
   return { ...readingOf(input), workload, operation };
 }
+
+export const MANIFEST = Buffer.from(
+  LISTED_FILES.map((file) => `${hash('sha256', file)}  ${file}\n`).join(''),
+);
 
 /** Asks for the signature of one file of a checksum list. Each file contains its own name. */
 export function listedFile(file: string): Request {

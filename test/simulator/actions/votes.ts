@@ -2,8 +2,8 @@
 
 import { APPROVERS } from '../deployment/policy.ts';
 import type { CommandResult } from '../model/outcome.ts';
-import { MANIFEST } from '../model/terms.ts';
 import type { Turn } from './action.ts';
+import { MANIFEST } from './metered.ts';
 
 /** Returns true if the broker accepted a vote. */
 export async function vote(

@@ -1,7 +1,5 @@
 /** The policy's keys and limits, which the model also checks against. */
 
-import { hash } from 'node:crypto';
-
 export const SECOND = 1000;
 export const MINUTE = 60 * SECOND;
 export const HOUR = 60 * MINUTE;
@@ -57,9 +55,6 @@ export const BUILT = ['sign-jwt', 'sign-certificate', 'sign-ssh-certificate'];
 export const SHORT_RETENTION = 3 * MINUTE;
 /** The checksum list of `packager`. */
 export const LISTED_FILES = ['app.tar', 'app.deb', 'app.rpm'];
-export const MANIFEST = Buffer.from(
-  LISTED_FILES.map((file) => `${hash('sha256', file)}  ${file}\n`).join(''),
-);
 /** The workloads with a `unique` and a `monotonic` guard. */
 export const GUARDED = ['ledger', 'validator'];
 
