@@ -1,3 +1,5 @@
+// @module-tag slow
+
 /**
  * From the production tutorial to the README's rule, with commands alone. One operator then tries everything that the API
  * offers to get a signature without both votes: on one broker, and again in a cluster. Each test builds on those before it.

@@ -1,3 +1,5 @@
+// @module-tag slow
+
 /**
  * The commands of automatic renewal, and running clients in four languages while their files change.
  * LASTMILE_TEST_CLIENTS=go,python selects languages. The simulated year is renewal-year.test.ts.

@@ -1,4 +1,5 @@
 // @module-tag slow
+
 /**
  * Plays generated histories of access on a real broker, and compares the auditor's answers with the test's own record.
  * Nothing here or in `access-histories/` imports the code that gives those answers.

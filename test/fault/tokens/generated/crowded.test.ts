@@ -1,4 +1,5 @@
 // @module-tag slow
+
 /** Plays drawn slow-downs of all tokens, on devices that run one, a few or all calls at a time. */
 
 import { expect, it } from 'vitest';

@@ -1,4 +1,5 @@
 // @module-tag slow
+
 /** Plays drawn troubles of tokens. See "Generated token troubles" in docs/contributing/fault-tests.md. */
 
 import { expect, it } from 'vitest';
